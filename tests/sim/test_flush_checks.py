@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.cluster.datagroup import flush_timing
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from tests.sim.cluster.oracle import Fate
 from tests.sim.cluster.scene import Scene
@@ -20,7 +20,7 @@ def checks(monkeypatch):
         return wants_flush(store, **options)
 
     monkeypatch.setattr(GroupStore, "wants_flush", watched)
-    monkeypatch.setattr(flushing, "CHECKS_PER_LIMIT", 10)
+    monkeypatch.setattr(flush_timing, "CHECKS_PER_LIMIT", 10)
     return found
 
 

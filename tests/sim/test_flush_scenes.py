@@ -4,7 +4,7 @@ from collections import defaultdict
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.cluster.datagroup import compaction_timing
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
@@ -101,16 +101,16 @@ def overwrite_and_flush(scene: Scene) -> None:
 
 
 def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of_the_time(monkeypatch):
-    monkeypatch.setattr(flushing, "FOLD_BURST_MS", 0)
+    monkeypatch.setattr(compaction_timing, "FOLD_BURST_MS", 0)
     scene = Scene(databases=1, times=1).boot()
     for _ in range(2):
         overwrite_and_flush(scene)
     assert {2} == rows_in_files(scene)
-    scene.run_ms(flushing.FOLD_DELAY_MS)
+    scene.run_ms(compaction_timing.FOLD_DELAY_MS)
     assert {1} == rows_in_files(scene)
     for node in scene.nodes:
         for member in node.node.groups:
-            member.flushing._folds_paid_at_ms = node.clock.now_ms() + 10_000
+            member.flushing._compactions._folds_paid_at_ms = node.clock.now_ms() + 10_000
     overwrite_and_flush(scene)
     scene.run_ms(8_000)
     assert {2} == rows_in_files(scene)

@@ -1,7 +1,5 @@
 """The control loop of a node: it calls the other controllers in order (docs/internals/life-cycle.md)."""
 
-from functools import partial
-
 import structlog
 
 from iotdb_cluster.cluster.controllers.cluster_format import raise_format
@@ -11,9 +9,10 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
-from iotdb_cluster.cluster.controllers.moves.controller import MoveController, copied_bytes
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.controllers.moves.sizes import changed_sizes
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RemovalNotices
@@ -73,9 +72,10 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
-        self.reachability = Reachability(context, series_room, partial(copied_bytes, copies))
+        self.reachability = Reachability(context, series_room, copies.copied_bytes)
         self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
-        self._moves = MoveController(context, copies, self._reports, self.reachability, moves)
+        self._moves = MoveController(context, copies, self._reports, self.reachability)
+        self._planner = MovePlanner(context, self.reachability, moves)
         self.purges = PurgeController(context, cluster, groups)
         self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
         self._check_at_ms = 0
@@ -117,7 +117,7 @@ class ControlLoop:
         is_settled = self._advance_meta_membership(meta, roster, now_ms)
         if is_settled:
             raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms))
-            self._moves.check_meta_group(meta, roster, now_ms)
+            self._planner.check_meta_group(meta, roster, now_ms)
         for member in self._groups:
             is_settled = self._advance_group_membership(member, roster, now_ms)
             if is_settled:
@@ -144,7 +144,7 @@ class ControlLoop:
             if not raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms)):
                 self._first_password.enter(meta)
             return False
-        moving = self._moves.moving_headers(meta, roster)
+        moving = self._planner.moving_headers(meta, roster)
         caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
         relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
         due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.cluster.datagroup.generations import check_generations
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.errors import MalformedInput, UnreadableEntry
+from iotdb_cluster.errors import Corruption, MalformedInput, UnreadableEntry
 from iotdb_cluster.protocol.payloads.entries import decode_close_file
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
@@ -91,7 +91,7 @@ def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change:
 def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: GroupStep) -> None:
     changed = slots.apply(step)
     if step.kind is MoveStep.INSTALL and changed:
-        content = installed_content(step, slots.states, changed)
+        content = installed_content(store, step, slots.states, changed)
         store.install_move(entry_id, step.move, content, slots.states.slot_map.spread)
     if step.kind in DROPPED_AFTER:
         _release(store, slots, entry_id, changed)
@@ -99,9 +99,26 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
         store.end_move(entry_id, step.move)
 
 
-def installed_content(step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
-    """The databases of an install entry in the slots that it has changed."""
-    content, wanted = MoveContent.decode(step.content), set(changed)
+def _content_of(store: GroupStore, install: GroupStep) -> MoveContent | None:
+    """What an install adds to this store. None if the entry names no files, and the store has sealed none for it."""
+    logged = MoveContent.decode(install.content)
+    if install.names_files:
+        return logged
+    sealed = store.staging(install.move).sealed()
+    return None if sealed is None else logged.with_files_of(sealed)
+
+
+def staged_content(store: GroupStore, install: GroupStep) -> MoveContent | None:
+    """The content of an install, if all of its files are durable here. Only then may the log take the entry."""
+    content = _content_of(store, install)
+    return content if content is not None and store.staging(install.move).is_complete(content) else None
+
+
+def installed_content(store: GroupStore, step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
+    """The databases of an install in the slots that it has changed. Raise `Corruption` if their record is lost."""
+    content, wanted = _content_of(store, step), set(changed)
+    if content is None:
+        raise Corruption(store.staging(step.move).sealed_path, 0, "the file is missing or damaged")
     moved = [group for group in content.databases if not wanted.isdisjoint(slots.slot_map.slots_of(group.path))]
     return replace(content, databases=tuple(moved))
 

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.errors import Busy, UnknownGroup
@@ -57,7 +58,7 @@ class FileOffers:
 
     def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
         """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
-        return self._offer_staged(install.move, MoveContent.decode(install.content))
+        return self._offer_staged(install.move, staged_content(self._member.store, install))
 
     def _offer_staged(self, move: int, content: MoveContent | None) -> tuple[MoveContent, tuple[str, ...]]:
         staging = self._member.store.staging(move)

@@ -4,7 +4,8 @@ A follower accepts an install only with its files, and pulls them from its leade
 nothing after that entry would be committed. So every member keeps this invariant: it can serve the files of each
 install in its log. Three rules protect it:
 
-- The entry says which files are served. The staging record may name others, and the meta log may not know the move.
+- The entry says which files are served: those that it names, or else the sealed ones. The staging record may name
+  others, and the meta log may not know the move.
 - No files are merged while the log holds an install.
 - The log drops an install as soon as the data files cover it, because the store may delete its files from then on.
   A follower without the entry then gets a snapshot.
@@ -20,6 +21,7 @@ from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
 from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 
 
@@ -62,6 +64,11 @@ class LoggedInstalls:
             self._installs = tuple(
                 each for each in self._installs if each.id.index >= log.first_index and log.contains(each.id)
             )
+
+    @property
+    def least_format(self) -> int:
+        """The format that these entries need. Their kind does not show it."""
+        return 0 if all(each.step.names_files for each in self._installs) else Feature.OWN_INSTALLS.first_format
 
     def has_move(self, move: int) -> bool:
         return any(each.step.move == move for each in self._installs)

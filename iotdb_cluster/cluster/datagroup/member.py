@@ -31,10 +31,9 @@ from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, Propos
 from iotdb_cluster.errors import Busy, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.storage.partition.moves import GroupSlots, MoveRecord
+from iotdb_cluster.storage.partition.moves import GroupSlots
 from iotdb_cluster.storage.partition.slots import SlotMap
 from iotdb_cluster.storage.timeseries.jobs.flush import Job
-from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import BucketSplit
@@ -268,18 +267,7 @@ class DataGroupMember(RaftMember):
 
     async def catch_up(self, deadline: Deadline, consistency: str | None = None) -> None:
         """Wait until a local read is fresh enough: `strong` is linearizable, `mid` lags a little, `weak` may lag."""
-        level = consistency or self.context.settings.read_consistency
-        if not self.raft.has_heard_leader:
-            # It has not heard from a leader since its start, so it may be behind by any number of entries.
-            level = "strong"
-        if level == "weak":
-            return
-        if level == "mid":
-            # Under load, a follower receives entries long before it hears that they are committed.
-            lag = max(self.raft.known_commit_index, self.raft.last_id.index) - self.applied.index
-            if lag <= self.context.settings.mid_lag_max_entries:
-                return
-        await self.wait_applied(await self.read_index(deadline), deadline)
+        await self.wait_applied(await self.index_to_read(deadline, consistency), deadline)
 
     def after_turn(self, now_ms: int) -> None:
         self.room.report_to(self.raft.leader, now_ms)
@@ -302,8 +290,8 @@ class DataGroupMember(RaftMember):
     def entries_saved(self, entries: Sequence[Entry]) -> None:
         """The leader's log continues where this one ended, so this member needs no snapshot."""
         self._hooks.receiver.discard_pulled(self)
-        self._hooks.require_format(format_of(entries))
         self.installs.add(entries)
+        self._hooks.require_format(max(format_of(entries), self.installs.least_format))
 
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)
@@ -347,11 +335,3 @@ class DataGroupMember(RaftMember):
         self.resume(SnapshotInstalled(manifest.covered, membership))
         log.info("snapshot_installed", group=self.group, index=manifest.covered.index)
         self.context.runtime.after_sync(lambda: installed.resolve(None))
-
-    def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
-        return self.offers.offer_install(install)
-
-    async def offer_move(
-        self, record: MoveRecord, deadline: Deadline, *, fenced: bool
-    ) -> tuple[MoveContent, tuple[str, ...]]:
-        return await self.offers.offer_move(record, deadline, fenced=fenced)

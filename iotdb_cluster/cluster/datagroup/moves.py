@@ -1,20 +1,22 @@
 """The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content
+from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content, staged_content
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
-from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import Offer
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, named_slots, read_adoption, read_step
 from iotdb_cluster.protocol.payloads.plans import target_of
 from iotdb_cluster.storage.partition.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
-from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry, EntryKind
@@ -24,6 +26,13 @@ from iotdb_cluster.types.plans import PlanKind
 log = structlog.get_logger()
 
 _IN_SLOTS = bytes((PlanKind.IN_SLOTS,))
+
+INSTALL_WAIT_MS = 10_000
+"""A leader waits so long for a follower that responds to take an install. With the bulk, it needs only moments."""
+
+
+class Member(snapshots.Member, Protocol):
+    context: Context
 
 
 class GroupMoveState:
@@ -48,6 +57,8 @@ class GroupMoveState:
         self._fences: dict[int, LogIndex] = {}
         """The log index of each fence applied since the start, by move."""
         self._offers: dict[int, list[Offer]] = {}
+        self._last_install: LogIndex = 0
+        self._awaits_until_ms = 0
 
     def refusals(self, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
         """The plans that must wait for a move, by position. This saves entries without an effect. For any thread."""
@@ -81,10 +92,10 @@ class GroupMoveState:
                 continue
             try:
                 step = read_step(entry.body)
-                content = MoveContent.decode(step.content)
+                content = staged_content(self._member.store, step)
             except RequestError as refusal:
                 return refusal
-            if not self._member.store.staging(step.move).is_complete(content):
+            if content is None:
                 self._install_wanted(step)
                 return Busy(f"the files of move {step.move} are not here yet")
         return None
@@ -92,6 +103,9 @@ class GroupMoveState:
     def apply(self, entry_id: EntryId, step: GroupStep) -> None:
         self._note_fence(entry_id.index, step, has_content=bool(self._slots.in_slots(step.slots)))
         apply_change(self._member.store, self._slots, entry_id, step)
+        if step.kind is MoveStep.INSTALL:
+            self._last_install = entry_id.index
+            self._awaits_until_ms = self._member.context.clock.now_ms() + INSTALL_WAIT_MS
         log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(step.slots))
         if RANK[step.kind] == LAST_RANK:
             for offer in self._offers.pop(step.move, ()):
@@ -105,6 +119,23 @@ class GroupMoveState:
         self._fences.setdefault(step.move, index)
         if has_content and self._member.raft.is_leader:
             self._flush()
+
+    @property
+    def awaits_followers(self) -> bool:
+        """True while a follower of this leader is about to take the last install.
+
+        A majority commits an install, and the others are moments behind. Each would need all moved files anew if the
+        log dropped the entry now, or if the source released its last files.
+        """
+        context = self._member.context
+        now_ms = context.clock.now_ms()
+        if now_ms >= self._awaits_until_ms:
+            return False
+        heard_after_ms = now_ms - context.settings.election_timeout_max_ms
+        followers = self._member.raft.progress.values()
+        return any(
+            each.match_index < self._last_install and each.last_contact_ms > heard_after_ms for each in followers
+        )
 
     @property
     def has_fence(self) -> bool:
@@ -137,6 +168,6 @@ def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Ent
                 step = read_step(entry.body)
                 slots, changed = slots.after(step.kind, step.move, step.slots)
                 if step.kind is MoveStep.INSTALL and changed:
-                    store.prepare_move(step.move, installed_content(step, slots, changed))
+                    store.prepare_move(step.move, installed_content(store, step, slots, changed))
         except RequestError:
             continue  # it may never be committed; applying it reports the error

@@ -38,6 +38,8 @@ _STEPS = {
     MoveStep.DISCARD: 6,
 }
 _STEP_OF = {number: step for step, number in _STEPS.items()}
+_INSTALL_OWN_FILES = 7
+_INSTALL_BYTES = (_STEPS[MoveStep.INSTALL].to_bytes(), _INSTALL_OWN_FILES.to_bytes())
 _DECISIONS: dict[Decision | None, int] = {None: 0, Decision.FLIPPED: 1, Decision.ABORTED: 2}
 _DECISION_OF = {number: decision for decision, number in _DECISIONS.items()}
 
@@ -79,8 +81,9 @@ class Progress:
 class GroupStep:
     """A step in a data group's log.
 
-    Only an install has the last two fields. `fence_index` is the index of the fence in the source's log: the files are
-    complete up to there. `content` is the manifest that the source's store has written.
+    Only an install has the last three fields. `fence_index` is the index of the fence in the source's log: the files
+    are complete up to there. `content` is the manifest that the source's store has written. From format 9 on, it has
+    neither files nor deletions, and `names_files` is false: each member adds those of its own copy.
     """
 
     kind: MoveStep
@@ -88,6 +91,7 @@ class GroupStep:
     slots: tuple[Slot, ...]
     fence_index: LogIndex = 0
     content: bytes = b""
+    names_files: bool = True
 
 
 def intend_payload(source: GroupId, target: GroupId, slots: Iterable[Slot]) -> Payload:
@@ -111,7 +115,8 @@ def read_meta_step(reader: PayloadReader) -> Intent | Progress:
 
 
 def step_payload(step: GroupStep) -> Payload:
-    body = _STEPS[step.kind].to_bytes() + i64(step.move) + encode_slots(step.slots)
+    number = _STEPS[step.kind] if step.names_files else _INSTALL_OWN_FILES
+    body = number.to_bytes() + i64(step.move) + encode_slots(step.slots)
     if step.kind is MoveStep.INSTALL:
         body += i64(step.fence_index) + blob(step.content)
     return Payload(EntryKind.MOVE_STEP, body)
@@ -123,16 +128,17 @@ def read_step(body: bytes) -> GroupStep:
 
 
 def _read_step(reader: PayloadReader) -> GroupStep:
-    step = _known(_STEP_OF, reader.u8(), "step")
+    number = reader.u8()
+    step = MoveStep.INSTALL if number == _INSTALL_OWN_FILES else _known(_STEP_OF, number, "step")
     move, slots = reader.i64(), read_slots(reader)
     if step is MoveStep.INSTALL:
-        return GroupStep(step, move, slots, reader.i64(), reader.blob())
+        return GroupStep(step, move, slots, reader.i64(), reader.blob(), number != _INSTALL_OWN_FILES)
     return GroupStep(step, move, slots)
 
 
 def install_in(kind: int, body: bytes) -> bool:
     """True if an entry of a data group is the install of a move. Only the first byte is read."""
-    return kind == EntryKind.MOVE_STEP and body[:1] == _STEPS[MoveStep.INSTALL].to_bytes()
+    return kind == EntryKind.MOVE_STEP and body[:1] in _INSTALL_BYTES
 
 
 def adoption_payload(adoption: Adoption) -> Payload:

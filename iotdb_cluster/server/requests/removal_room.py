@@ -9,6 +9,7 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
 from iotdb_cluster.storage.partition.removal_room import bytes_needed
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, address_text
 
@@ -40,7 +41,8 @@ def _missing_mb(
     context: Context, reachability: Reachability, state: MetaState, roster: Roster, removed: Node
 ) -> dict[Node, int]:
     """A node that has not told its free disk lately is left out. All are taken to have this node's reserve."""
-    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier)
+    has_links = supports(state.format, Feature.OWN_INSTALLS)
+    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=has_links)
     spare = reachability.spare_bytes(needed, context.clock.now_ms())
     reserve_bytes = context.settings.disk_reserve_mb * MIB
     missing = {}

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from fractions import Fraction
 
 from iotdb_cluster.storage.partition.moves import MoveBook
-from iotdb_cluster.storage.partition.regrouping import DiskBudget, even_choices
+from iotdb_cluster.storage.partition.regrouping import NO_LINKERS, DiskBudget, Linkers, even_choices
 from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.storage.partition.table import PartitionTable, balanced
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS, BucketSplit
@@ -107,7 +107,12 @@ class Placement:
         return sum([sizes.get(slot, 0) for slot in slots])
 
     def plan(
-        self, table: PartitionTable, staying: Sequence[NodeId], book: MoveBook, spare_bytes: Mapping[NodeId, int]
+        self,
+        table: PartitionTable,
+        staying: Sequence[NodeId],
+        book: MoveBook,
+        spare_bytes: Mapping[NodeId, int],
+        linkers: Linkers = NO_LINKERS,
     ) -> dict[Slot, NodeId]:
         """The next `wanted`. Whole databases are evened out among all groups, and each spread one among its own.
 
@@ -119,7 +124,7 @@ class Placement:
             wanted = evened(self._weights_of_names(), owners, staying)
             due_databases = frozenset(self.limits)
         homes = balanced(owners[: table.slot_count], staying, wanted)
-        budget = DiskBudget(staying, table.replica_num, spare_bytes)
+        budget = DiskBudget(staying, table.replica_num, spare_bytes, linkers)
         for database in sorted({*due_databases, *self.to_regroup(table, staying)}):
             home, limit = slot_of(database), self.limits[database]
             weights = self._weights_of_buckets(table, database)
@@ -154,11 +159,12 @@ class Placement:
     ) -> dict[Slot, NodeId] | None:
         """The owners of the buckets in the choice of groups that has most of them already. None without room."""
         groups = max(choices, key=lambda groups: sum([weights[slot] for slot in weights if owners[slot] in groups]))
-        planned, arriving_bytes = evened(weights, owners, groups), Counter[NodeId]()
+        planned = evened(weights, owners, groups)
+        moving_bytes = Counter[tuple[NodeId, NodeId]]()
         for slot, header in planned.items():
             if header != owners[slot]:
-                arriving_bytes[header] += self.sizes.get(database, {}).get(slot, 0)
-        return planned if budget.take(arriving_bytes) else None
+                moving_bytes[owners[slot], header] += self.sizes.get(database, {}).get(slot, 0)
+        return planned if budget.take(moving_bytes) else None
 
     def _weights_of_names(self) -> dict[Slot, int]:
         """The bytes of the databases that are not spread, for each slot that has enough of them to be weighed."""

@@ -22,22 +22,33 @@ def even_choices(ring: Sequence[NodeId], replica_num: int) -> list[list[NodeId]]
     return [list(ring[first::distance][:BUCKETS]) for first in range(distance)]
 
 
+Linkers = Mapping[NodeId, frozenset[NodeId]]
+"""For the header of each group, the nodes that can link its files into another group: its members, from format 9 on."""
+
+NO_LINKERS: Linkers = {}
+
+
 class DiskBudget:
     """The bytes that each node can still take for regrouping. A move keeps its old copy until the new one is whole."""
 
-    def __init__(self, ring: Sequence[NodeId], replica_num: int, spare_bytes: Mapping[NodeId, int]) -> None:
+    def __init__(
+        self, ring: Sequence[NodeId], replica_num: int, spare_bytes: Mapping[NodeId, int], linkers: Linkers = NO_LINKERS
+    ) -> None:
         self._ring = ring
         self._replica_num = replica_num
         self._spare_bytes = dict(spare_bytes)
+        self._linkers = linkers
 
-    def take(self, arriving_bytes: Mapping[NodeId, int]) -> bool:
-        """Reserve room for the bytes that arrive in each group. False, without an effect, if a node lacks it."""
+    def take(self, moving_bytes: Mapping[tuple[NodeId, NodeId], int]) -> bool:
+        """Reserve room for the bytes that move, by source and target. False, without an effect, if a node lacks it."""
         ring, left = self._ring, dict(self._spare_bytes)
         if not left.keys() >= set(ring):
             return False
-        for header, size in arriving_bytes.items():
-            for step in range(min(self._replica_num, len(ring))):
-                left[ring[(ring.index(header) + step) % len(ring)]] -= size
+        for (source, target), size in moving_bytes.items():
+            steps = range(min(self._replica_num, len(ring)))
+            members = {ring[(ring.index(target) + step) % len(ring)] for step in steps}
+            for node in members.difference(self._linkers.get(source, ())):
+                left[node] -= size
         if any(left[node] < 0 for node in ring):
             return False
         self._spare_bytes = left

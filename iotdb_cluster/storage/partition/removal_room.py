@@ -10,11 +10,13 @@ from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.types.identity import NodeId, Slot
 
 
-def bytes_needed(roster: Roster, placement: Placement, book: MoveBook, removed: NodeId) -> dict[NodeId, int]:
+def bytes_needed(
+    roster: Roster, placement: Placement, book: MoveBook, removed: NodeId, *, has_links: bool
+) -> dict[NodeId, int]:
     """For each node that stays, the least that its disk grows at some moment of the removal.
 
-    First the groups replace the removed member, and then its slots move. A member of both groups of a move holds its
-    data twice for a while. At best, one move ends before the next one needs room.
+    First the groups replace the removed member, and then its slots move. Unless it `has_links`, a member of both groups
+    of a move holds its data twice for a while. At best, one move ends before the next one needs room.
     """
     after = replace(roster, leaving=roster.leaving | {removed})
     planned = placement.after_ring_change().plan(roster.table, after.staying, book, {})
@@ -32,7 +34,7 @@ def bytes_needed(roster: Roster, placement: Placement, book: MoveBook, removed: 
         at_the_end.subtract(dict.fromkeys(record.members, size))
     held_twice = Counter[NodeId]()
     for move in moves_in_turn(missing_transfers(roster.table, after.staying, book, planned)):
-        if move.source == removed:
+        if move.source == removed and not has_links:
             in_both = _members(after, move.source) & _members(after, move.target)
             held_twice |= Counter(dict.fromkeys(in_both, sum(sizes[slot] for slot in move.slots)))
     return {node: max(with_new_members[node], at_the_end[node] + held_twice[node]) for node in after.staying}

@@ -452,7 +452,7 @@ def test_files_that_compaction_replaces_during_a_backup_are_not_missed(server, o
     def after_a_fold(source, offer, *arguments):
         if not offered:
             offered.extend(offer.manifest.files)
-            monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.FOLD_DELAY_MS", 0)
+            monkeypatch.setattr("iotdb_cluster.cluster.datagroup.compaction_timing.FOLD_DELAY_MS", 0)
             node = server.node._process._node
             (member,) = node.groups
             wait_for(lambda: set(offered) - set(member.store._catalog.files), "a fold")

@@ -9,11 +9,18 @@ import numpy as np
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.cluster.controllers.moves.copies import SAME_SOURCE_MS, CopyController
-from iotdb_cluster.cluster.controllers.moves.move_files import WARN_AFTER_MS, WARN_AGAIN_MS, MoveSettings
+from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.copy_progress import (
+    LAST_ROUND_BYTES,
+    REFRESH_MS,
+    WARN_AFTER_MS,
+    WARN_AGAIN_MS,
+)
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.moves.sources import SAME_SOURCE_MS
 from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
-from iotdb_cluster.errors import Busy, OutcomeUnknown, Unreachable
+from iotdb_cluster.errors import Busy, DiskNearlyFull, OutcomeUnknown, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.partition.moves import Decision, GroupSlots, MoveBook, MoveStep
@@ -21,7 +28,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
+from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5, FORMAT_9
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -45,13 +52,13 @@ class Source:
         self.then = lambda: None
         """What happens behind the first piece of a file."""
 
-    def offer(self, move, pieces):
+    def offer(self, move, pieces, digest=0):
         """Let a move have one file of so many pieces."""
         data = np.random.default_rng(move).bytes(pieces * PULL_BYTES)
         checks = Checksums()
         checks.add(data)
         group = f"root.g{move}"
-        file = DataFile("1.parquet", group, 1, 0, 1, 0, 1, checks.size, bytes(16), checks.blocks)
+        file = DataFile("1.parquet", group, 1, 0, 1, 0, 1, checks.size, bytes([digest]) * 16, checks.blocks)
         self.files[move] = (MoveContent(EntryId(1, 9), (DatabaseContent(group, (), (file,)),)), data)
 
     async def read_file(self, node, group, path, offset, length, timeout_ms):
@@ -87,6 +94,7 @@ class World:
         self.source = Source(self)
         self.book = MoveBook().plan(SOURCE, TARGET, [1]).plan(SOURCE, TARGET, [2])
         self.data_members = []
+        self.own_source = None
         self.spare_bytes = 1 << 40
         settings = SimpleNamespace(heartbeat_interval_ms=250, connection_time_out_ms=1_000, disk_reserve_mb=16)
         self.now_ms = 0
@@ -118,6 +126,8 @@ class World:
                 staging=lambda move: MoveStaging(disk, "data/1", move),
                 staged_moves=lambda: recorded_moves(disk, "data/1"),
                 prepare_move=lambda move, content: None,
+                prepare_moved_file=lambda move, file: None,
+                unprepared_files=lambda move, content: [],
                 databases=list,
             ),
         )
@@ -129,7 +139,7 @@ class World:
         return SimpleNamespace(moves=self.book, format=self.format, node=NODES.get, members_of=lambda header: members)
 
     def get(self, group):
-        return self.target if group == TARGET else None
+        return self.target if group == TARGET else self.own_source
 
     def __iter__(self):
         return iter(self.data_members)
@@ -155,7 +165,7 @@ def test_a_copy_behind_a_fence_interrupts_a_bulk_copy(world):
     calls = world.look()
     assert [("offer", 1, 7), ("read", 1, 0), ("fenced", 2, 7), ("read", 2, 0)] == calls[:4]
     assert [("read", 1, 1), ("read", 1, 2)] == calls[4:6]
-    assert world.copies.content_to_install(2) is not None and world.copies.content_to_install(1) is None
+    assert world.copies.install_of(2) is not None and world.copies.install_of(1) is None
 
 
 def test_a_bulk_copy_that_becomes_urgent_continues_where_it_stopped(world):
@@ -166,7 +176,7 @@ def test_a_bulk_copy_that_becomes_urgent_continues_where_it_stopped(world):
     # The next bulk is begun, and gives way at once: what is here of the first one is not pulled again.
     assert [("offer", 1, 7), ("read", 1, 0), ("offer", 2, 7), ("read", 2, 0)] == calls[:4]
     assert [("fenced", 1, 7), ("read", 1, 1), ("read", 1, 2)] == calls[4:7]
-    assert world.copies.content_to_install(1) is not None
+    assert world.copies.install_of(1) is not None
 
 
 def test_behind_a_fence_the_source_of_the_bulk_is_asked_first_and_others_a_second_later(world):
@@ -180,7 +190,7 @@ def test_behind_a_fence_the_source_of_the_bulk_is_asked_first_and_others_a_secon
     assert [("fenced", 1, 7)] == [call for call in world.look() if call[0] == "fenced"]
     world.now_ms = SAME_SOURCE_MS
     assert [("fenced", 1, 7), ("fenced", 1, 5)] == [call for call in world.look() if call[0] == "fenced"]
-    assert world.copies.content_to_install(1) is not None
+    assert world.copies.install_of(1) is not None
 
 
 def test_a_move_counts_as_copied_when_a_majority_of_the_target_has_the_bulk(world):
@@ -356,6 +366,105 @@ def test_a_replica_that_is_made_again_does_not_count_on_the_files_of_the_dropped
     world.look()
     shutil.rmtree(tmp_path / "data/1")
     world.target = copy(world.target)
-    assert world.copies.content_to_install(1) is None
+    assert world.copies.install_of(1) is None
     assert ("read", 1, 0) in world.look()
-    assert world.copies.content_to_install(1) is not None
+    assert world.copies.install_of(1) is not None
+
+
+def only_move(world, pieces):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.offer(1, pieces)
+
+
+def test_the_bulk_is_copied_in_rounds_until_one_is_short(world):
+    only_move(world, pieces=LAST_ROUND_BYTES // PULL_BYTES + 1)
+    world.look()
+    assert not world.copies.progress[1].is_copied
+    world.source.offer(1, pieces=1, digest=1)
+    assert [("offer", 1, 7), ("read", 1, 0)] == world.look()
+    assert world.copies.progress[1].is_copied
+
+
+def test_rounds_that_do_not_get_shorter_end(world):
+    only_move(world, pieces=LAST_ROUND_BYTES // PULL_BYTES + 1)
+    world.look()
+    world.source.offer(1, pieces=LAST_ROUND_BYTES // PULL_BYTES + 1, digest=1)
+    world.look()
+    assert world.copies.progress[1].is_copied
+
+
+def test_a_member_that_waits_for_the_others_keeps_its_bulk_fresh_which_is_no_progress(world):
+    only_move(world, pieces=1)
+    world.look()
+    world.source.offer(1, pieces=2, digest=1)
+    assert [] == world.look()
+    world.now_ms = REFRESH_MS
+    assert [("offer", 1, 7), ("read", 1, 0), ("read", 1, 1)] == world.look()
+    assert PULL_BYTES == world.copies.copied_bytes()
+
+
+class OwnSource:
+    """This node's replica of the source. It has the offered points in a file of its own."""
+
+    def __init__(self, world):
+        only_move(world, pieces=1)
+        world.format, world.members_of_source, world.own_source = FORMAT_9, [7, 1], self
+        self.store, self.offers, self.refusal = SimpleNamespace(databases=list), self, None
+        remote = world.source.files[1]
+        world.source.offer(1, pieces=2, digest=9)
+        self.content, data = world.source.files[1]
+        world.source.files[1] = remote
+        world.disk.write_durably("data/7/own", data)
+
+    async def offer_move(self, record, deadline, *, fenced):
+        if self.refusal is not None:
+            raise self.refusal
+        return self.content, ("data/7/own",)
+
+
+def test_a_member_of_both_groups_links_its_own_files_and_needs_no_room(world, tmp_path):
+    own = OwnSource(world)
+    world.spare_bytes = 0
+    assert [] == world.look()
+    world.book = world.book.report_copied(1)
+    assert [] == world.look()
+    staging = world.target.store.staging(1)
+    assert (tmp_path / "data/7/own").samefile(tmp_path / staging.path_of(own.content.files[0]))
+    assert own.content == staging.sealed()
+    install = world.copies.install_of(1)
+    assert (False, ()) == (install.names_files, MoveContent.decode(install.content).files)
+
+
+def test_before_format_9_all_members_take_the_same_source_and_the_install_names_its_files(world):
+    OwnSource(world)
+    world.format = FORMAT_5
+    world.book = world.book.report_copied(1)
+    assert ("read", 1, 0) in world.look()
+    assert world.source.files[1][0] == MoveContent.decode(world.copies.install_of(1).content)
+    assert world.target.store.staging(1).sealed() is None
+
+
+def test_a_member_waits_for_its_own_replica_while_that_is_busy_but_not_while_it_is_full(world):
+    own = OwnSource(world)
+    own.refusal = Busy("the files are still being divided")
+    assert [] == world.look()
+    own.refusal = DiskNearlyFull("no room to divide them")
+    assert [("offer", 1, 7), ("read", 1, 0)] == world.look()
+
+
+def test_a_late_member_takes_the_last_files_from_its_own_replica_while_that_has_them(world):
+    own = OwnSource(world)
+    world.look()
+    world.book = world.book.report_copied(1).decide(1, Decision.FLIPPED)
+    world.source.complete_at.add(3)
+    world.target.leader = NodeId(3)
+    step = GroupStep(MoveStep.INSTALL, 1, (1,), 9, own.content.without_files().encode(), names_files=False)
+    world.copies.want_install(TARGET, step)
+    assert [] == world.look()
+    assert own.content == world.target.store.staging(1).sealed()
+
+    world.target.store.staging(1).remove(frozenset())
+    world.book = MoveBook()
+    world.copies.want_install(TARGET, step)
+    assert [("offer", 1, 3), ("read", 1, 0)] == world.look()
+    assert world.source.files[1][0] == world.target.store.staging(1).sealed()

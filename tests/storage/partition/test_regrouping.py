@@ -26,7 +26,12 @@ def test_every_choice_is_even_and_no_fewer_groups_are(node_count):
 
 def test_each_replica_needs_room_and_the_databases_add_up():
     budget = DiskBudget([1, 2, 3], 2, {1: 10, 2: 0, 3: 100})
-    assert [False, True, False, True] == [budget.take(each) for each in ({2: 1}, {3: 6}, {3: 6}, {3: 4})]
+    assert [False, True, False, True] == [budget.take({(1, to): size}) for to, size in ((2, 1), (3, 6), (3, 6), (3, 4))]
+
+
+def test_a_member_of_both_groups_needs_no_room():
+    budget = DiskBudget([1, 2, 3], 2, {1: 0, 2: 0, 3: 10}, {1: frozenset({1, 2})})
+    assert [False, True] == [budget.take({(1, 2): size}) for size in (11, 10)]
 
 
 def test_a_node_whose_disk_is_not_known_has_no_room():

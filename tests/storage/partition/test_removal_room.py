@@ -20,8 +20,8 @@ def table_of(replica_num):
     return PartitionTable.initial(map(node, (1, 2, 3, 4)), replica_num=replica_num, slot_count=SLOT_COUNT)
 
 
-def mb_to_remove_the_fourth(table, placement):
-    needed = bytes_needed(Roster.bootstrapped(table), placement, MoveBook(), 4)
+def mb_to_remove_the_fourth(table, placement, has_links=False):
+    needed = bytes_needed(Roster.bootstrapped(table), placement, MoveBook(), 4, has_links=has_links)
     return [needed[staying] // MIB for staying in (1, 2, 3)]
 
 
@@ -52,3 +52,10 @@ def test_a_spread_database_needs_the_missing_quarter_and_the_buckets_of_one_move
     assert [quarter + math.ceil(quarter / 3)] * 3 == mb_to_remove_the_fourth(
         table, Placement({"root.plant": ALL_GROUPS}, sizes)
     )
+
+
+def test_with_links_a_node_needs_room_only_for_what_it_lacks():
+    table = table_of(3).with_spread("root.plant", [1, 2, 3, 4])
+    sizes = {"root.plant": dict.fromkeys(table.slot_map.slots_of("root.plant"), MIB)}
+    placement = Placement({"root.plant": ALL_GROUPS}, sizes)
+    assert [BUCKETS // 4] * 3 == mb_to_remove_the_fourth(table, placement, has_links=True)

@@ -1,20 +1,10 @@
-"""Starts moves of slots, aborts those without progress, and enters their next steps (docs/internals/moves.md).
-
-The leader of the meta group proposes the intent and the decision. The leaders of the data groups propose the steps.
-Each leader only looks at applied entries, so a new leader continues where the last one stopped.
-"""
-
-import sys
-from typing import NamedTuple
-
-import structlog
+"""A data group leader's part in moves of slots (docs/internals/moves.md, "Who enters a step")."""
 
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
-from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, placement_payload
+from iotdb_cluster.cluster.datagroup.moves import INSTALL_WAIT_MS
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.context import Context
@@ -23,202 +13,102 @@ from iotdb_cluster.protocol.payloads.moves import (
     GroupStep,
     MetaStep,
     adoption_payload,
-    intend_payload,
     progress_payload,
     step_payload,
 )
 from iotdb_cluster.storage.partition.moves import (
     Adoption,
     Move,
-    MoveBook,
-    MoveRecord,
     MoveStep,
     Report,
     Role,
     due_reports,
     due_steps,
 )
-from iotdb_cluster.storage.partition.placement import Placement
-from iotdb_cluster.storage.partition.rebalancing import missing_transfers, next_moves
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.table import PartitionTable, SlotTransfer
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId
 
-log = structlog.get_logger()
-
-LEAST_BYTES_PER_MS = 1_000
-"""A move gets more time before its first bytes arrive, as if its files were divided at 1 MB/s."""
-
-
-class Stage(NamedTuple):
-    """Whether an undecided move is copied, and since when this leader has seen no progress of it."""
-
-    is_copied: bool
-    since_ms: int
-
-
-class PlanInputs(NamedTuple):
-    table: PartitionTable
-    leaving: frozenset[NodeId]
-    book: MoveBook
-    placement: Placement
-
-
-class MovePlan(NamedTuple):
-    next_moves: tuple[SlotTransfer, ...] = ()
-    headers: frozenset[NodeId] = frozenset()
-    """The headers that have slots to give or to get, now or in later moves."""
+RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
+"""A source waits so long for its target to report the end of a flipped move."""
 
 
 class MoveController:
-    """Without settings it starts no move."""
+    """Enters the next step of each move of a group that this node leads, and reports the applied ones to the meta log.
+
+    `due_steps` and `due_reports` decide that by applied entries alone, so a new leader continues where the last one
+    stopped. This class only delays some of them. No delay is needed for safety:
+
+    - An install waits for its files.
+    - The fence waits for the members of the target that are still copying the bulk. Otherwise the moved data would have
+      fewer replicas for as long as they need.
+    - The release waits until the members of the target have the install, because the source has their last files.
+    """
 
     def __init__(
-        self,
-        context: Context,
-        copies: CopyController,
-        reports: MetaReports,
-        reachability: Reachability,
-        settings: MoveSettings | None,
+        self, context: Context, copies: CopyController, reports: MetaReports, reachability: Reachability
     ) -> None:
         self._context = context
         self._copies = copies
         self._reports = reports
         self._reachability = reachability
-        self._settings = settings
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
-        self._stages: dict[int, Stage] = {}
-        """Of the undecided moves, by number."""
-        self._planned_for: PlanInputs | None = None
-        self._plan = MovePlan()
-        self._logged_round: int | None = None
-
-    def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
-        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
-
-    def _current_plan(self, roster: Roster, state: MetaState) -> MovePlan:
-        """Planning looks at every slot, so the plan is kept until one of its inputs changes."""
-        if self._settings is None:
-            return MovePlan()
-        book, placement = state.moves, state.placement
-        if placement.due:
-            return MovePlan(headers=roster.table.identifiers)
-        inputs = PlanInputs(roster.table, roster.leaving, book, placement)
-        if inputs != self._planned_for:
-            self._planned_for = inputs
-            transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
-            headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
-            self._plan = MovePlan(next_moves(transfers, book), headers)
-        return self._plan
-
-    def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
-        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
-        book, placement = meta.state.moves, meta.state.placement
-        self._abort_stuck_and_useless(meta.state, roster, now_ms)
-        if not all(map(roster.is_settled_group, roster.groups)):
-            return
-        if placement.due:
-            may_plan = not any(map(placement.awaits_sizes, placement.due))
-        else:
-            is_calm = not book.records and not self._current_plan(roster, meta.state).headers
-            may_plan = is_calm and bool(placement.to_regroup(roster.table, roster.staying))
-        if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
-            self._propose_plan(meta.state, roster, now_ms)
-        for transfer in self._current_plan(roster, meta.state).next_moves:
-            payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
-            self._propose(META_GROUP, ("intend", book.newest, transfer), payload, now_ms)
-
-    def _propose_plan(self, state: MetaState, roster: Roster, now_ms: int) -> None:
-        """All groups have their members by now, so regrouping never delays the restoring of replicas."""
-        placement = state.placement
-        # The next node on the ring would change the groups again, so regrouping waits for all that are joining.
-        spare_bytes = {} if roster.joining else self._reachability.spare_bytes(roster.staying, now_ms)
-        wanted = placement.plan(roster.table, roster.staying, state.moves, spare_bytes)
-        if placement.due or wanted != placement.wanted:
-            payload = placement_payload(PlacementPlan(placement.round, wanted))
-            self._context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
-        elif self._logged_round != placement.round and _would_regroup_with_room(state, roster):
-            self._logged_round = placement.round
-            databases = placement.to_regroup(roster.table, roster.staying)
-            log.warning("regrouping_waits", databases=databases, reason="a node is silent, joining, or short of disk")
-
-    def _abort_stuck_and_useless(self, state: MetaState, roster: Roster, now_ms: int) -> None:
-        undecided = {record.move.number: record for record in state.moves.records if record.decision is None}
-        self._stages = {number: stage for number, stage in self._stages.items() if number in undecided}
-        for number, record in undecided.items():
-            stage = self._stages.get(number)
-            if NodeId(record.move.target) in roster.leaving:
-                # The slots would have to move again, and the removal would wait for both copies.
-                self._abort(number, now_ms)
-            elif stage is None or stage.is_copied != record.copied or self._is_copying(record, state, now_ms):
-                self._stages[number] = Stage(record.copied, now_ms)
-            elif now_ms - stage.since_ms >= self._timeout_ms(record, state.placement):
-                log.warning("move_without_progress", move=number)
-                self._abort(number, now_ms)
-
-    def _is_copying(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
-        """True if a member of the target gets files. It copies one move after the other, so this one may wait its turn.
-
-        Behind the fence, writers wait. So that stage has a fixed time.
-        """
-        members = state.members_of(NodeId(record.move.target))
-        return not record.copied and any(self._reachability.is_copying(node.identifier, now_ms) for node in members)
-
-    def _abort(self, move: int, now_ms: int) -> None:
-        self._propose(META_GROUP, ("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
-
-    def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """How long a move may show no progress. Dividing the files of a large database shows none."""
-        timeout_ms = 1_000 * (self._settings or MoveSettings()).timeout_s
-        if record.copied:
-            return timeout_ms
-        # The whole database counts, because all of its files are divided before any of its buckets is copied.
-        slots = set(record.move.slots)
-        size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
-        return timeout_ms + size // LEAST_BYTES_PER_MS
+        self._release_at_ms: dict[int, int] = {}
+        """For each flipped move whose release waits, when that wait ends."""
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
-        """As leader of a data group, enter the next step of each of its moves, and report the applied ones."""
-        group, book, table = member.group, meta.state.moves, meta.state.table
-        if table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
+        group, book = member.group, meta.state.moves
+        if meta.state.table is None or not member.raft.is_leader or not member.raft.has_committed_own_term:
             return
-        known = member.slots.states.slot_map
-        new = table.slot_map.spread[len(known.spread) :]
-        if new:
+        if (adoption := _due_adoption(meta.state, member)) is not None:
             # The adoption comes before any step. Otherwise, a move of the name's slot would carry the buckets.
-            owned = (
-                slot for slot in range(known.slot_count, len(table.owners)) if GroupId(table.owners[slot]) == group
-            )
-            # A bucket has moved to this group already only if the group has gone back to an old copy, and lacks it.
-            own = tuple(slot for slot in owned if slot not in meta.state.moved_buckets)
-            self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
+            self._propose(group, (group, adoption.databases), adoption_payload(adoption), now_ms)
             return
+        self._release_at_ms = {move: at_ms for move, at_ms in self._release_at_ms.items() if book.record(move)}
         for step, move in due_steps(member.slots.states, book, group):
-            payload = self._payload_of(step, move, member)
-            if payload is not None:
-                self._propose(group, (group, step, move.number), payload, now_ms)
+            if step is MoveStep.RELEASE and self._awaits_target(meta.state, move, now_ms):
+                continue
+            entered = (
+                self._install(member, move) if step is MoveStep.INSTALL else GroupStep(step, move.number, move.slots)
+            )
+            if entered is not None:
+                self._propose(group, (group, step, move.number), step_payload(entered), now_ms)
         for report, move in due_reports(member.slots.states, book, group):
-            self._report(MetaStep.FLIP if report is Report.FLIP else MetaStep.ENDED, move, group, now_ms)
+            if report is Report.FLIP:
+                self._report(MetaStep.FLIP, move, group, now_ms)
+            elif move.role_of(group) is Role.SOURCE or not member.moves.awaits_followers:
+                self._report(MetaStep.ENDED, move, group, now_ms)
         for record in book.records:
             is_target = record.move.role_of(group) is Role.TARGET and record.decision is None
-            if is_target and not record.copied and self._copies.is_copied(member, record.move.number):
+            if is_target and not record.copied and self._may_fence(member, record.move, now_ms):
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
 
-    def _payload_of(self, step: MoveStep, move: Move, member: DataGroupMember) -> Payload | None:
-        """The entry of a step; None for an install that must wait.
+    def _may_fence(self, member: DataGroupMember, move: Move, now_ms: int) -> bool:
+        """True if a majority has the bulk, and no other member is on its way there."""
+        if not self._copies.is_copied(member, move.number):
+            return False
+        others = self._copies.members_without_bulk(member, move.number)
+        return not any(self._reachability.is_copying(node, now_ms) for node in others)
+
+    def _install(self, member: DataGroupMember, move: Move) -> GroupStep | None:
+        """The install of a move; None while it must wait.
 
         Its files must be durable here. And the copy of an earlier move must be dropped, because an install only adds.
         An install in the log is not repeated: it is large, and a follower would need its files even without an effect.
         """
-        if step is not MoveStep.INSTALL:
-            return step_payload(GroupStep(step, move.number, move.slots))
-        content, slots = self._copies.content_to_install(move.number), member.slots.states
-        if content is None or member.installs.has_move(move.number):
+        if member.installs.has_move(move.number):
             return None
-        if any(slots.state_of(slot).is_held for slot in move.slots):
+        if any(member.slots.states.state_of(slot).is_held for slot in move.slots):
             return None
-        return step_payload(GroupStep(step, move.number, move.slots, content.covered.index, content.encode()))
+        return self._copies.install_of(move.number)
+
+    def _awaits_target(self, state: MetaState, move: Move, now_ms: int) -> bool:
+        """Before format 9, a late member of the target pulls from its leader, and needs nothing of the source."""
+        record = state.moves.record(move.number)
+        if record is None or record.decision is None or move.target in record.ended:
+            return False
+        release_at_ms = self._release_at_ms.setdefault(move.number, now_ms + RELEASE_WAIT_MS)
+        return supports(state.format, Feature.OWN_INSTALLS) and now_ms < release_at_ms
 
     def _report(self, step: MetaStep, move: Move, group: GroupId, now_ms: int) -> None:
         self._reports.report((group, step, move.number), progress_payload(step, move.number, group), now_ms)
@@ -228,12 +118,11 @@ class MoveController:
             self._context.runtime.propose(group, Proposal((payload,), (None,)))
 
 
-def copied_bytes(copies: CopyController) -> int:
-    """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
-    return sum(progress.new_bytes for progress in copies.progress.copy().values())
-
-
-def _would_regroup_with_room(state: MetaState, roster: Roster) -> bool:
-    """False if nothing waits: one bucket may be so large that a further group would not make the nodes more even."""
-    unlimited = dict.fromkeys(roster.staying, sys.maxsize)
-    return state.placement.plan(roster.table, roster.staying, state.moves, unlimited) != state.placement.wanted
+def _due_adoption(state: MetaState, member: DataGroupMember) -> Adoption | None:
+    """The spread databases that a group does not know yet, with its slots of them."""
+    table, known = state.table, member.slots.states.slot_map
+    if table is None or not (new := table.slot_map.spread[len(known.spread) :]):
+        return None
+    owned = (slot for slot in range(known.slot_count, len(table.owners)) if GroupId(table.owners[slot]) == member.group)
+    # A bucket has moved to this group already only if the group has gone back to an old copy, and lacks it.
+    return Adoption(len(known.spread), new, tuple(slot for slot in owned if slot not in state.moved_buckets))

@@ -1,29 +1,18 @@
-"""Copies the files of moved slots to this node, if it is a member of the group that gets them.
+"""Decides which files of moved slots this node copies next (docs/internals/moves.md, "Copies")."""
 
-Each member of the target group copies the files itself. First it copies the bulk, while the source still takes writes.
-Then it copies the rest from a member of the source that has applied the fence. A member that missed this pulls the
-files named in the install entry from the leader of its own group.
-"""
-
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
-import structlog
-
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.drop_leftovers import check_install, check_offer
+from iotdb_cluster.cluster.controllers.drop_leftovers import check_install
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyFailures, CopyProgress, CopyStage
 from iotdb_cluster.cluster.controllers.moves.leftovers import MoveLeftovers
-from iotdb_cluster.cluster.controllers.moves.move_files import (
-    CopyFailures,
-    CopyProgress,
-    MoveCopier,
-    MoveSettings,
-    MoveSource,
-    Pace,
-)
+from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, MoveCopier, MoveSettings, Pace
+from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
+from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -32,27 +21,17 @@ from iotdb_cluster.cluster.transfer.pull import discard_if_damaged, is_damage
 from iotdb_cluster.errors import (
     Busy,
     Corruption,
-    MalformedInput,
-    OutcomeUnknown,
     RequestError,
     UnknownGroup,
-    Unreachable,
 )
 from iotdb_cluster.pending import pause
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.storage.partition.moves import RANK, MoveRecord, MoveStep
-from iotdb_cluster.storage.partition.slots import SLOT_COUNT
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
+from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
-log = structlog.get_logger()
-
-ASK_TIMEOUT_MS = 500
-"""Timeout of the question whether another member has its copy. It is asked again later."""
-
-SAME_SOURCE_MS = 1_000
-"""After a fence, ask only the source of the bulk for this long. It may not have applied the fence yet."""
+ASK_AGAIN_MS = 1_000
+"""Once a majority has the bulk, the leader asks the other members at this interval."""
 
 IDLE_POLL_MIN_MS = 10
 BUSY_POLL_MS = 20
@@ -60,7 +39,15 @@ BUSY_POLL_MS = 20
 
 
 class CopyController:
-    """`run` is driven by a thread of its own. The other methods may be called from any thread."""
+    """Copies the moves into the groups of this node, one at a time. Each member of a target does that for itself.
+
+    1. While the source still takes writes, a member copies the bulk, in rounds (`CopyProgress`).
+    2. Behind the fence, it copies the rest. Writers wait for that, so it interrupts any bulk.
+    3. A member that gets an install entry before it has all files copies them next, at the latest from its leader.
+
+    `SourceChooser` says where the files come from, and `MoveCopier` fetches them.
+    `run` is driven by a thread of its own. The other methods may be called from any thread.
+    """
 
     def __init__(
         self,
@@ -75,6 +62,7 @@ class CopyController:
         self._groups = groups
         self._is_ending = False
         self._copier = MoveCopier(context, offered_files, settings, self._yield_to_urgent)
+        self._sources = SourceChooser(context, cluster, groups, self._copier.call_timeout_ms)
         self.progress: dict[int, CopyProgress] = {}
         """Moves into groups of this node, by number."""
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
@@ -92,12 +80,23 @@ class CopyController:
         count = len(membership.voters & {*progress.copied_at, self._context.me.identifier})
         return 2 * count > len(membership.voters)
 
-    def content_to_install(self, move: int) -> MoveContent | None:
-        """The content of a move behind its fence; None until all of it is durable here."""
+    def members_without_bulk(self, member: DataGroupMember, move: int) -> frozenset[NodeId]:
+        """The other voters that this leader has not seen with the bulk."""
+        progress, membership = self.progress.get(move), member.raft.membership
+        if membership is None:
+            return frozenset()
+        return membership.voters - {self._context.me.identifier, *(progress.copied_at if progress else ())}
+
+    def copied_bytes(self) -> int:
+        """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
+        return sum(progress.new_bytes for progress in self.progress.copy().values())
+
+    def install_of(self, move: int) -> GroupStep | None:
+        """The install of a move; None until all of its content behind the fence is durable here."""
         progress = self.progress.get(move)
         if progress is None or progress.replica is None:
             return None
-        return progress.ready if progress.replica is self._groups.get(progress.replica.group) else None
+        return progress.install if progress.replica is self._groups.get(progress.replica.group) else None
 
     def want_install(self, group: GroupId, step: GroupStep) -> None:
         """Pull the files of an install entry. This member can't accept the entry without them."""
@@ -123,9 +122,11 @@ class CopyController:
         await self._leftovers.delete(self._cluster.state.moves)
         for record, member in self._incoming():
             progress = self._progress_of(member, record.move.number)
-            if not progress.is_copied:
-                await self._attempt(record.move.number, self._copy(member, record, fenced=False))
-            elif not record.copied and member.raft.is_leader and not self.is_copied(member, record.move.number):
+            if record.copied:
+                continue
+            if progress.is_round_due(self._context.clock.now_ms()):
+                await self._attempt(record.move.number, self._copy_bulk(member, record))
+            if progress.is_copied and member.raft.is_leader:
                 await self._attempt(record.move.number, self._ask_members(member, record))
 
     def _progress_of(self, member: DataGroupMember, move: int) -> CopyProgress:
@@ -157,13 +158,13 @@ class CopyController:
                 await self._attempt(number, self._copy_for_install(group, step))
         for record, member in self._incoming():
             progress = self._progress_of(member, record.move.number)
-            if record.copied and progress.ready is None and record.move.number not in self._pulling:
-                await self._attempt(record.move.number, self._copy(member, record, fenced=True))
+            if record.copied and progress.stage is not CopyStage.HAS_ALL and record.move.number not in self._pulling:
+                await self._attempt(record.move.number, self._copy_rest(member, record))
 
-    async def _yield_to_urgent(self, move: int, is_named_by_install: bool) -> None:
+    async def _yield_to_urgent(self, move: int, is_for_install: bool) -> None:
         """Copy urgent files first. Raises `Busy` if the rest of this bulk has become urgent itself, or useless."""
         await self._copy_urgent()
-        if is_named_by_install:
+        if is_for_install:
             return  # The log of the group decides whether these files are needed, not the meta log.
         record = self._cluster.state.moves.record(move)
         if record is None or record.decision is not None or record.copied or move in self._wanted_installs:
@@ -171,20 +172,25 @@ class CopyController:
 
     async def _ask_members(self, member: DataGroupMember, record: MoveRecord) -> None:
         """Find out which members have the bulk. Raises `Busy` with their responses unless a majority has it."""
-        progress, membership = self.progress[record.move.number], member.raft.membership
-        assert membership is not None, "a leader has a membership"
+        move = record.move.number
+        progress, now_ms = self.progress[move], self._context.clock.now_ms()
+        if self.is_copied(member, move) and now_ms < progress.ask_at_ms:
+            return
         refusals = []
-        for identifier in sorted(membership.voters - progress.copied_at - {self._context.me.identifier}):
-            node = self._cluster.state.node(identifier)
-            if node is not None and not self.is_copied(member, record.move.number):
-                try:
-                    # A short timeout, because a fence may need this thread.
-                    await self._find_source(member.group, [node], record, fenced=False, timeout_ms=ASK_TIMEOUT_MS)
-                except RequestError as refusal:
-                    refusals.append(f"{node}: {refusal}")
-                else:
-                    progress.copied_at.add(identifier)
-        if not self.is_copied(member, record.move.number):
+        for identifier in sorted(self.members_without_bulk(member, move)):
+            if (node := self._cluster.state.node(identifier)) is None:
+                continue
+            was_copied = self.is_copied(member, move)
+            try:
+                await self._sources.check_bulk_at(node, record)
+            except RequestError as refusal:
+                refusals.append(f"{node}: {refusal}")
+            else:
+                progress.copied_at.add(identifier)
+            if self.is_copied(member, move) and not was_copied:
+                break  # The fence may follow at once, and must not wait for a member that is off.
+        progress.ask_at_ms = self._context.clock.now_ms() + ASK_AGAIN_MS
+        if not self.is_copied(member, move):
             raise Busy(f"no majority of data group {member.group} has the files yet ({'; '.join(refusals)})")
 
     async def _attempt(self, move: int, copy: Coroutine[Any, None, None]) -> None:
@@ -195,134 +201,48 @@ class CopyController:
         else:
             self._failures.clear(move)
 
-    async def _copy(self, member: DataGroupMember, record: MoveRecord, *, fenced: bool) -> None:
-        """Copy the bulk of a move, or with `fenced` the rest of it."""
+    async def _copy_bulk(self, member: DataGroupMember, record: MoveRecord) -> None:
+        """Copy one round of the bulk."""
         progress = self.progress[record.move.number]
-        source = await self._choose_source(record, progress, fenced=fenced)
+        source = await self._sources.for_bulk(record, progress)
         check_install(member.store, self._cluster.state, source.content)
-        pace = Pace.AT_ONCE if fenced else Pace.BULK
-        try:
-            await self._pull(member, record.move.number, record.move.slots, source, pace=pace)
-        except RequestError as error:
-            if is_damage(error):
-                progress.note_damage(source.node)
-            raise
-        if fenced:
-            progress.ready = source.content
-        progress.source = source.node
-        progress.is_copied = True
+        await self._fetch(Fetch(member, record.move.number, source, progress, Pace.BULK), record.move.slots)
+        progress.note_round(source.node, self._context.clock.now_ms())
 
-    async def _choose_source(self, record: MoveRecord, progress: CopyProgress, *, fenced: bool) -> MoveSource:
-        group = record.move.source
-        members = self._cluster.state.members_of(NodeId(group))
-        if fenced:
-            nodes = self._sources_behind_fence(progress, progress.damaged_last(members))
-            return await self._find_source(group, nodes, record, fenced=True)
-        if record.move.slots[-1] < SLOT_COUNT:
-            return await self._find_source(group, progress.damaged_last(members), record, fenced=False)
-        # Each move of buckets begins with another member. If one cannot split its files, the next move avoids it.
-        first = record.move.number % max(1, len(members))
-        nodes = progress.damaged_last([*members[first:], *members[:first]])
-        waits = partial(self._is_worth_waiting, progress)
-        return await self._find_source(group, nodes, record, fenced=False, waits=waits)
-
-    def _is_worth_waiting(self, progress: CopyProgress, refusal: RequestError) -> bool:
-        """True if a source of buckets is cutting its files, or may hear of the move in a moment.
-
-        All members should copy from the same source, because another one has other files.
-        """
-        now_ms = self._context.clock.now_ms()
-        if progress.refused_since_ms is None:
-            progress.refused_since_ms = now_ms
-        is_soon = refusal.code == Busy.code or now_ms - progress.refused_since_ms < SAME_SOURCE_MS
-        return is_soon and not isinstance(refusal, Unreachable | OutcomeUnknown)
-
-    def _sources_behind_fence(self, progress: CopyProgress, members: Sequence[Node]) -> Sequence[Node]:
-        """The source of the bulk, and the others only after `SAME_SOURCE_MS`.
-
-        Each member has the same points in different files. From another member, all of them would be copied again
-        while writers wait.
-        """
-        now_ms = self._context.clock.now_ms()
-        if progress.fenced_since_ms is None:
-            progress.fenced_since_ms = now_ms
-        first = [node for node in members if node == progress.source]
-        if first and now_ms - progress.fenced_since_ms < SAME_SOURCE_MS:
-            return first
-        return (*first, *(node for node in members if node not in first))
+    async def _copy_rest(self, member: DataGroupMember, record: MoveRecord) -> None:
+        move, progress = record.move, self.progress[record.move.number]
+        source = await self._sources.for_rest(record, progress)
+        check_install(member.store, self._cluster.state, source.content)
+        has_own_files = self._sources.may_choose_own_files
+        await self._fetch(Fetch(member, move.number, source, progress, Pace.AT_ONCE), move.slots, seals=has_own_files)
+        content = source.content.without_files() if has_own_files else source.content
+        fence_index = content.covered.index
+        install = GroupStep(MoveStep.INSTALL, move.number, move.slots, fence_index, content.encode(), not has_own_files)
+        progress.note_all(source.node, install)
 
     async def _copy_for_install(self, group: GroupId, step: GroupStep) -> None:
-        """Copy the files of an install entry from the leader that sent it.
+        """Copy the files for an install entry.
 
         A member with the bulk needs few files, and the leader may be waiting for it. A member without the bulk needs
         all files, but usually nobody waits for it: a fence only needs a majority with the bulk.
-
-        The meta log is not asked. It may not know the move yet, or not any more, while the group needs this member.
         """
-        member, content = self._groups.get(group), MoveContent.decode(step.content)
-        if member is None or member.store.staging(step.move).is_complete(content):
+        member = self._groups.get(group)
+        if member is None or staged_content(member.store, step) is not None:
             return
-        leader = None if member.leader is None else self._context.address_book.find(member.leader)
-        if leader is None or leader.identifier == self._context.me.identifier:
-            return
-        digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None
-        offer = await self._ask_for_offer(leader, group, step.move, self._copier.call_timeout_ms, digest=digest)
-        if offer.content.files != content.files:
-            raise Busy(f"{leader} leads data group {group}, but offers other files than its install entry names")
-        has_bulk = self._progress_of(member, step.move).is_copied
-        source = MoveSource(leader, group, content, offer.paths)
-        await self._pull(member, step.move, step.slots, source, pace=Pace.AT_ONCE if has_bulk else Pace.LATE)
+        progress = self._progress_of(member, step.move)
+        source = await self._sources.for_install(member, step, progress)
+        logged = MoveContent.decode(step.content)
+        if step.names_files and source.content.files == logged.files:
+            source = replace(source, content=logged)
+        elif step.names_files or logged.with_files_of(source.content) is None:
+            progress.note_damage(source.node)
+            raise Busy(f"{source.node} offers other files than the install of move {step.move} needs")
+        pace = Pace.AT_ONCE if progress.is_copied else Pace.LATE
+        await self._fetch(Fetch(member, step.move, source, progress, pace), step.slots, seals=not step.names_files)
 
-    async def _find_source(
-        self,
-        group: GroupId,
-        nodes: Sequence[Node],
-        record: MoveRecord,
-        *,
-        fenced: bool,
-        timeout_ms: int | None = None,
-        waits: Callable[[RequestError], bool] = lambda refusal: False,
-    ) -> MoveSource:
-        """The first of these members of a group that offers the files. A refusal that `waits` ends the search."""
-        context = self._context
-        timeout_ms = timeout_ms or self._copier.call_timeout_ms
-        refusal: RequestError = RequestError(f"group {group} has no members")
-        for node in nodes:
-            try:
-                if node.identifier == context.me.identifier:
-                    here = self._groups.get(group)
-                    if here is None:
-                        continue
-                    check_offer(here.store, self._cluster.state, record.move)
-                    deadline = Deadline.after(context.clock, timeout_ms)
-                    content, paths = await here.offer_move(record, deadline, fenced=fenced)
-                    return MoveSource(node, group, content, paths)
-                return await self._ask_for_offer(node, group, record.move.number, timeout_ms, fenced=fenced)
-            except RequestError as error:
-                if waits(error):
-                    raise
-                refusal = error
-        raise refusal
-
-    async def _ask_for_offer(
-        self,
-        node: Node,
-        group: GroupId,
-        move: int,
-        timeout_ms: int,
-        *,
-        fenced: bool = False,
-        digest: bytes | None = None,
-    ) -> MoveSource:
-        data, paths = await self._context.peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest)
-        content = MoveContent.decode(data)
-        if len(paths) != len(content.files):
-            raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
-        return MoveSource(node, group, content, paths)
-
-    async def _pull(
-        self, member: DataGroupMember, move: int, slots: Sequence[Slot], source: MoveSource, *, pace: Pace
-    ) -> None:
+    async def _fetch(self, fetch: Fetch, slots: Sequence[Slot], *, seals: bool = False) -> None:
+        """Get and verify all files of an offer. With `seals`, they become those that an install will take."""
+        member, move, content = fetch.member, fetch.move, fetch.source.content
         if member.is_closed:
             raise UnknownGroup(f"this node has left group {member.group}")
         if member.slots.states.has_passed(move, slots):
@@ -330,22 +250,35 @@ class CopyController:
         self._leftovers.note_pull(member, move)
         self._pulling.add(move)
         try:
-            await self._copier.pull_missing(member, move, source, self.progress[move], pace)
-            member.store.prepare_move(move, source.content)
+            await self._copier.fetch(fetch)
+            member.store.prepare_move(move, content)
+            if seals:
+                member.store.staging(move).seal(content)
+        except RequestError as error:
+            if is_damage(error):
+                fetch.progress.note_damage(fetch.source.node)
+            raise
         except (FileNotFoundError, Corruption) as error:
-            # The background deletes staged files when a move ends, or with the replica.
-            states = member.slots.states
-            if member.is_closed or states.has_passed(move, slots):
-                raise Busy(f"move {move} ended before all of its files were here") from error
-            if all(states.state_of(slot).rank >= (move, RANK[MoveStep.INSTALL]) for slot in slots):
-                raise
-            # The move is not installed here, so these files can be pulled again.
-            staging = member.store.staging(move)
-            for file in source.content.files:
-                discard_if_damaged(staging.disk, file, staging.path_of(file))
-            raise Busy(f"{error}: the damaged file is pulled again") from error
+            raise _after_lost_file(fetch, slots, error) from error
         finally:
             self._pulling.discard(move)
             if member.slots.states.has_passed(move, slots):
                 # The files of the move may have been deleted during this pull, which has added more since.
                 self._context.runtime.call_soon(partial(member.end_move, move))
+
+
+def _after_lost_file(fetch: Fetch, slots: Sequence[Slot], error: Exception) -> Exception:
+    """Remove the damaged files of an offer, so that they are pulled again. Return the error to raise."""
+    member, move, states = fetch.member, fetch.move, fetch.member.slots.states
+    if member.is_closed or states.has_passed(move, slots):
+        # The background deletes staged files when a move ends, or with the replica.
+        return Busy(f"move {move} ended before all of its files were here")
+    if isinstance(error, FileNotFoundError) and fetch.source.node == member.context.me:
+        return Busy(f"the source of move {move} has removed {error} before it was linked")
+    if all(states.state_of(slot).rank >= (move, RANK[MoveStep.INSTALL]) for slot in slots):
+        raise error  # The store uses these files already.
+    staging = member.store.staging(move)
+    for file in fetch.source.content.files:
+        discard_if_damaged(staging.disk, file, staging.path_of(file))
+    fetch.progress.may_link = False
+    return Busy(f"{error}: the damaged file is pulled again")

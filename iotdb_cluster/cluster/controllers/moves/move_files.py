@@ -1,31 +1,24 @@
-"""Pulls the files of a move from a node that has them."""
+"""Brings the files of a move's offer into the staging directory of its target."""
 
-from collections.abc import Awaitable, Callable, KeysView, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 
 import structlog
 
-from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyActivity, CopyProgress
+from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, SpaceLimit, pull_file, pulled_bytes
 from iotdb_cluster.errors import DiskNearlyFull
-from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 log = structlog.get_logger()
-
-WARN_AFTER_MS = 10_000
-"""A copy is refused for moments in every move, for example until the source has applied the fence."""
-
-WARN_AGAIN_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,109 +34,29 @@ class Pace(Enum):
     BULK = "bulk"
     """Limited by `mb_per_second`; urgent copies go first."""
     LATE = "late"
-    """As `BULK`, but it also continues when the move is fenced: an install entry names these files."""
+    """As `BULK`, but it also continues when the move is fenced: an install entry needs these files."""
     AT_ONCE = "at once"
     """No rate limit: writes are blocked until this last copy ends."""
 
 
-@dataclass(slots=True)
-class CopyProgress:
-    replica: DataGroupMember | None = None
-    """The replica that has the files. They are deleted with it, and this node may get a new one during the move."""
-    is_copied: bool = False
-    """True once the bulk is here."""
-    source: Node | None = None
-    """The node that gave the bulk, unless a later file of it was damaged."""
-    copied_at: set[NodeId] = field(default_factory=set)
-    """Other members of the target that have the bulk, as far as this leader knows."""
-    refused_since_ms: int | None = None
-    """When a source of buckets first refused the bulk."""
-    fenced_since_ms: int | None = None
-    """When this node first asked for the files behind the fence."""
-    ready: MoveContent | None = None
-    """The content behind the fence, once all of it is durable here."""
-    total_bytes: int | None = None
-    """The size of the last offer; None before there is one."""
-    pulled_bytes: int = 0
-    started_ms: int = 0
-    started_bytes: int = 0
-    """`pulled_bytes` when the current pull started."""
-    is_pulling: bool = False
-    waits_for_room: bool = False
-    new_bytes: int = 0
-    """All bytes that have arrived for the first time. A file that is pulled again and again adds nothing."""
-    furthest: dict[bytes, int] = field(default_factory=dict)
-    """How far each file has ever been pulled, by its digest."""
-    damaged_sources: list[Node] = field(default_factory=list)
-    """The nodes whose files were damaged. The one that failed most recently is last."""
-
-    def note_chunk(self, file: DataFile, offset: int, length: int) -> None:
-        self.pulled_bytes += length
-        gain = offset + length - self.furthest.get(file.digest, 0)
-        if gain > 0:
-            self.furthest[file.digest] = offset + length
-            self.new_bytes += gain
-
-    def note_damage(self, source: Node) -> None:
-        self.damaged_sources = [*(node for node in self.damaged_sources if node != source), source]
-        if self.source == source:
-            self.source = None
-
-    def damaged_last(self, sources: Sequence[Node]) -> list[Node]:
-        """A damaged source is still asked if no other one responds, because it may be repaired by now."""
-        sound = [node for node in sources if node not in self.damaged_sources]
-        return sound + [node for node in self.damaged_sources if node in sources]
-
-    def bytes_per_second(self, now_ms: int) -> int:
-        if not self.is_pulling:
-            return 0
-        return 1_000 * (self.pulled_bytes - self.started_bytes) // max(1, now_ms - self.started_ms)
-
-
-class CopyFailures:
-    """Logs why the copy of a move does not go on: as a warning if that lasts, and then once a minute."""
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._warn_at_ms: dict[int, int] = {}
-
-    @property
-    def moves(self) -> KeysView[int]:
-        """The moves whose last attempt has failed."""
-        return self._warn_at_ms.keys()
-
-    def note(self, move: int, reason: str) -> None:
-        now_ms = self._clock.now_ms()
-        if now_ms < self._warn_at_ms.setdefault(move, now_ms + WARN_AFTER_MS):
-            log.debug("copy_interrupted", move=move, reason=reason)
-        else:
-            self._warn_at_ms[move] = now_ms + WARN_AGAIN_MS
-            log.warning("move_copy_waits", move=move, reason=reason)
-
-    def clear(self, move: int) -> None:
-        self._warn_at_ms.pop(move, None)
-
-    def expire(self) -> None:
-        """Forget the moves that are not attempted any more."""
-        oldest_ms = self._clock.now_ms() - WARN_AGAIN_MS
-        self._warn_at_ms = {move: at_ms for move, at_ms in self._warn_at_ms.items() if at_ms > oldest_ms}
-
-
 @dataclass(frozen=True, slots=True)
-class MoveSource:
-    """A node that offers the files of a move, with their paths there in the order of `content.files`."""
+class Fetch:
+    """One attempt to get all files of an offer."""
 
-    node: Node
-    group: GroupId
-    content: MoveContent
-    paths: tuple[str, ...]
+    member: DataGroupMember
+    move: int
+    source: MoveSource
+    progress: CopyProgress
+    pace: Pace
 
 
 class MoveCopier:
-    """Pulls files into the staging directory of a move.
+    """Links the files that this node's own disk has in the source group, and pulls all others.
 
-    After each piece that is not urgent it awaits `yield_to_urgent(move, is_named_by_install)`, which may raise `Busy`
-    to end the pull.
+    The store reads each file once, as soon as it is here. So an offer costs only the files that are new in it.
+
+    Unless the pace is `AT_ONCE`, the copier awaits `yield_to_urgent(move, is_for_install)` between its steps. That may
+    raise `Busy` to end the attempt.
     """
 
     def __init__(
@@ -162,65 +75,106 @@ class MoveCopier:
     def call_timeout_ms(self) -> int:
         return min(self._settings.call_timeout_ms, self._context.settings.connection_time_out_ms)
 
-    async def pull_missing(
-        self, member: DataGroupMember, move: int, source: MoveSource, progress: CopyProgress, pace: Pace
-    ) -> None:
-        """Pull the files that are not here yet. Raises `DiskNearlyFull` if they do not fit."""
-        content, staging = source.content, member.store.staging(move)
-        if staging.content() != content:
-            staging.begin(content)
-        missing = set(staging.missing(content))
-        needed_bytes = sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in missing)
+    async def fetch(self, fetch: Fetch) -> None:
+        """Raise `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged one is damaged."""
+        content, progress = fetch.source.content, fetch.progress
+        staging = fetch.member.store.staging(fetch.move)
+        staging.begin(content)
+        missing = {file.directory_path for file in staging.missing(content)}
+        offered = zip(content.files, fetch.source.paths, strict=True)
+        new = {file: path for file, path in offered if file.directory_path in missing}
         progress.total_bytes = content.size_bytes
-        progress.pulled_bytes = sum(file.size for file in content.files if file not in missing)
-        _check_room(member, move, needed_bytes, progress)
-        progress.started_ms, progress.started_bytes = self._context.clock.now_ms(), progress.pulled_bytes
-        progress.is_pulling = True
+        progress.pulled_bytes = progress.total_bytes - sum(file.size for file in new)
+        progress.started_ms = self._context.clock.now_ms()
+        progress.started_bytes = progress.pulled_bytes
         try:
-            for file, path in zip(content.files, source.paths, strict=True):
-                if file in missing:
-                    await self._pull(staging, source, file, path, progress, pace)
+            linked_bytes = await self._fetch_new(fetch, new)
         finally:
-            progress.is_pulling = False
-        if missing:
-            took_ms = self._context.clock.now_ms() - progress.started_ms
-            count = progress.pulled_bytes - progress.started_bytes
-            log.info("move_copied", group=member.group, move=move, bytes=count, ms=took_ms, source=str(source.node))
+            if progress.activity is CopyActivity.PULLING:
+                progress.activity = CopyActivity.IDLE
+        await self._prepare_others(fetch)
+        if new:
+            log.info(
+                "move_copied",
+                group=fetch.member.group,
+                move=fetch.move,
+                bytes=progress.pulled_bytes - progress.started_bytes - linked_bytes,
+                linked_bytes=linked_bytes,
+                ms=self._context.clock.now_ms() - progress.started_ms,
+                source=str(fetch.source.node),
+            )
 
-    async def _pull(
-        self, staging: MoveStaging, source: MoveSource, file: DataFile, path: str, progress: CopyProgress, pace: Pace
-    ) -> None:
-        context = self._context
+    async def _fetch_new(self, fetch: Fetch, new: dict[DataFile, str]) -> int:
+        """Get these files from their paths at the source. Return the size of the linked ones."""
+        progress, staging = fetch.progress, fetch.member.store.staging(fetch.move)
+        to_pull, linked_bytes = dict(new), 0
+        for file, path in new.items() if self._is_local(fetch) and progress.may_link else ():
+            if not staging.disk.link(path, staging.path_of(file)):
+                break
+            progress.activity = CopyActivity.PULLING
+            del to_pull[file]
+            _prepare(fetch, file)
+            progress.note_chunk(file, 0, file.size)
+            linked_bytes += file.size
+            await self._give_way(fetch)
+        _check_room(fetch, sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in to_pull))
+        progress.activity = CopyActivity.PULLING
+        for file, path in to_pull.items():
+            await self._pull(fetch, file, path)
+            _prepare(fetch, file)
+        return linked_bytes
+
+    async def _prepare_others(self, fetch: Fetch) -> None:
+        """Files from before a restart are read again. That may take minutes, so urgent copies go first."""
+        for file in fetch.member.store.unprepared_files(fetch.move, fetch.source.content):
+            _prepare(fetch, file)
+            await self._give_way(fetch)
+
+    def _is_local(self, fetch: Fetch) -> bool:
+        return fetch.source.node.identifier == self._context.me.identifier
+
+    async def _give_way(self, fetch: Fetch) -> None:
+        if fetch.pace is not Pace.AT_ONCE:
+            await self._yield_to_urgent(fetch.move, fetch.pace is Pace.LATE)
+
+    async def _pull(self, fetch: Fetch, file: DataFile, path: str) -> None:
+        context, source = self._context, fetch.source
+        staging = fetch.member.store.staging(fetch.move)
 
         async def read(offset: int) -> bytes:
-            if source.node.identifier == context.me.identifier:
+            if self._is_local(fetch):
                 return self._offered_files.read(path, offset, PULL_BYTES)
             timeout_ms = self.call_timeout_ms
             return await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
 
         paced: Read = read
-        give_way = None
-        if pace is not Pace.AT_ONCE:
+        if fetch.pace is not Pace.AT_ONCE:
             paced = RateLimit(context.clock, self._settings.mb_per_second).applied_to(read)
-            give_way = partial(self._yield_to_urgent, staging.move, pace is Pace.LATE)
 
         async def counted(offset: int) -> bytes:
             chunk = await paced(offset)
-            progress.note_chunk(file, offset, len(chunk))
+            fetch.progress.note_chunk(file, offset, len(chunk))
             return chunk
 
-        space_limit = SpaceLimit(staging.disk, copy_floor_bytes(context))
-        await pull_file(staging.disk, file, staging.path_of(file), space_limit.applied_to(counted), give_way)
+        limited = SpaceLimit(staging.disk, copy_floor_bytes(context)).applied_to(counted)
+        await pull_file(staging.disk, file, staging.path_of(file), limited, partial(self._give_way, fetch))
 
 
-def _check_room(member: DataGroupMember, move: int, needed: int, progress: CopyProgress) -> None:
+def _prepare(fetch: Fetch, file: DataFile) -> None:
+    """The files of a move that format 1 has begun are converted first, all together."""
+    if fetch.source.content.version == MANIFEST_VERSION:
+        fetch.member.store.prepare_moved_file(fetch.move, file)
+
+
+def _check_room(fetch: Fetch, needed_bytes: int) -> None:
     """Raise `DiskNearlyFull` if the files do not fit; it is logged once."""
-    spare = member.room.copy_room_bytes()
-    if needed <= spare:
-        progress.waits_for_room = False
+    room_bytes = fetch.member.room.copy_room_bytes()
+    if needed_bytes <= room_bytes:
         return
-    full = DiskNearlyFull(f"move {move} takes {needed // MIB} MB, {spare // MIB} MB may be used: make room")
-    if not progress.waits_for_room:
-        log.warning("move_waits_for_room", move=move, group=member.group, reason=str(full))
-    progress.waits_for_room = True
+    full = DiskNearlyFull(
+        f"move {fetch.move} takes {needed_bytes // MIB} MB, {room_bytes // MIB} MB may be used: make room"
+    )
+    if not fetch.progress.waits_for_room:
+        log.warning("move_waits_for_room", move=fetch.move, group=fetch.member.group, reason=str(full))
+    fetch.progress.activity = CopyActivity.WAITING_FOR_ROOM
     raise full

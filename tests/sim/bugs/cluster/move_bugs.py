@@ -5,11 +5,11 @@ from dataclasses import replace
 from typing import Any
 
 from iotdb_cluster.cluster.controllers.moves import controller as move_controller
-from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
+from iotdb_cluster.cluster.controllers.moves.sources import MoveSource, SourceChooser
 from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.errors import SlotMoving
@@ -46,17 +46,16 @@ def install_entry_is_stored_without_its_files(original: Any) -> Any:
     return lacks_files
 
 
-@bug(CopyController, "_copy", budget=40)
+@bug(SourceChooser, "for_rest", budget=40)
 def rest_is_never_copied(original: Any) -> Any:
     """What was copied while the source served is installed, without what came until the fence."""
 
-    async def copy(self: CopyController, member: DataGroupMember, record: MoveRecord, *, fenced: bool) -> None:
-        if not fenced:
-            await original(self, member, record, fenced=False)
-            return
-        self.progress[record.move.number].ready = member.store.staging(record.move.number).content()
+    async def for_rest(self: SourceChooser, record: MoveRecord, progress: CopyProgress) -> MoveSource:
+        source = await original(self, record, progress)
+        bulk = progress.replica.store.staging(record.move.number).content()
+        return source if bulk is None else replace(source, content=bulk, paths=("",) * len(bulk.files))
 
-    return copy
+    return for_rest
 
 
 def _one_step_early(original: Any, role: Role, last: MoveStep, early: MoveStep) -> Any:

@@ -1,0 +1,167 @@
+"""What a node knows of its own copy of a move."""
+
+from collections.abc import KeysView, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+
+import structlog
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import Node, NodeId
+
+log = structlog.get_logger()
+
+LAST_ROUND_BYTES = 16 * MIB
+"""A round of the bulk that fetches no more than this is so short that little is written meanwhile."""
+
+REFRESH_MS = 60_000
+"""A member that waits for the others fetches the newest files at this interval."""
+
+WARN_AFTER_MS = 10_000
+"""A copy is refused for moments in every move, for example until the source has applied the fence."""
+
+WARN_AGAIN_MS = 60_000
+
+
+class CopyStage(Enum):
+    NEEDS_BULK = "needs the bulk"
+    HAS_BULK = "has the bulk"
+    """Only the last files are missing, so the source may fence."""
+    HAS_ALL = "has all"
+    """The content behind the fence is durable here."""
+
+
+class CopyActivity(Enum):
+    IDLE = "idle"
+    PULLING = "pulling"
+    WAITING_FOR_ROOM = "waiting for room"
+
+
+@dataclass(slots=True)
+class CopyProgress:
+    """One move into one replica. Only the thread that copies changes it, and any thread may read it.
+
+    The bulk is copied in *rounds*, because the source writes and merges files meanwhile. Each round fetches what has
+    changed since the one before. So writers wait only for the last files, however long the first round took.
+    """
+
+    replica: DataGroupMember | None = None
+    """The replica that has the files. They are deleted with it, and this node may get a new one during the move."""
+    stage: CopyStage = CopyStage.NEEDS_BULK
+    activity: CopyActivity = CopyActivity.IDLE
+    install: GroupStep | None = None
+    """With `HAS_ALL`: the step that this member enters if it leads."""
+    copied_at: set[NodeId] = field(default_factory=set)
+    """Other members of the target that have the bulk, as far as this leader knows."""
+    ask_at_ms: int = 0
+
+    source: Node | None = None
+    """The node that gave the bulk, unless a later file of it was damaged."""
+    damaged_sources: list[Node] = field(default_factory=list)
+    """The nodes whose files were damaged. The one that failed most recently is last."""
+    may_link: bool = True
+    """False after a staged file was damaged. A link would share the damage, but a source notices it when it is read."""
+    refused_since_ms: int | None = None
+    """When a source first refused the bulk."""
+    fenced_since_ms: int | None = None
+    """When this node first asked for the files behind the fence."""
+    last_round_bytes: int | None = None
+    last_round_at_ms: int = 0
+
+    total_bytes: int | None = None
+    """The size of the last offer; None before there is one."""
+    pulled_bytes: int = 0
+    started_ms: int = 0
+    started_bytes: int = 0
+    """`pulled_bytes` when the current pull started."""
+    new_bytes: int = 0
+    """All bytes that have brought the move nearer to its end. A file that is pulled again and again adds nothing."""
+    furthest: dict[bytes, int] = field(default_factory=dict)
+    """How far each file has ever been pulled, by its digest."""
+
+    @property
+    def is_copied(self) -> bool:
+        return self.stage is not CopyStage.NEEDS_BULK
+
+    @property
+    def waits_for_room(self) -> bool:
+        return self.activity is CopyActivity.WAITING_FOR_ROOM
+
+    def is_round_due(self, now_ms: int) -> bool:
+        if self.stage is CopyStage.HAS_BULK:
+            return now_ms - self.last_round_at_ms >= REFRESH_MS
+        return self.stage is CopyStage.NEEDS_BULK
+
+    def note_round(self, source: Node, now_ms: int) -> None:
+        """A round of the bulk is complete. It is the last one if it was short, or if the rounds do not get shorter."""
+        fetched_bytes = self.pulled_bytes - self.started_bytes
+        is_shrinking = self.last_round_bytes is None or 2 * fetched_bytes <= self.last_round_bytes
+        if self.stage is CopyStage.NEEDS_BULK and (fetched_bytes <= LAST_ROUND_BYTES or not is_shrinking):
+            self.stage = CopyStage.HAS_BULK
+        self.source = source
+        self.last_round_bytes = fetched_bytes
+        self.last_round_at_ms = now_ms
+
+    def note_all(self, source: Node, install: GroupStep) -> None:
+        self.source = source
+        self.install = install
+        self.stage = CopyStage.HAS_ALL
+
+    def note_chunk(self, file: DataFile, offset: int, length: int) -> None:
+        self.pulled_bytes += length
+        gain = offset + length - self.furthest.get(file.digest, 0)
+        if gain <= 0:
+            return
+        self.furthest[file.digest] = offset + length
+        # Otherwise a move that is stuck elsewhere would seem to advance for as long as clients write.
+        is_refresh = self.stage is CopyStage.HAS_BULK and self.fenced_since_ms is None
+        if not is_refresh:
+            self.new_bytes += gain
+
+    def note_damage(self, source: Node) -> None:
+        self.damaged_sources = [*(node for node in self.damaged_sources if node != source), source]
+        if self.source == source:
+            self.source = None
+
+    def damaged_last(self, sources: Sequence[Node]) -> list[Node]:
+        """A damaged source is still asked if no other one responds, because it may be repaired by now."""
+        sound = [node for node in sources if node not in self.damaged_sources]
+        return sound + [node for node in self.damaged_sources if node in sources]
+
+    def bytes_per_second(self, now_ms: int) -> int:
+        if self.activity is not CopyActivity.PULLING:
+            return 0
+        return 1_000 * (self.pulled_bytes - self.started_bytes) // max(1, now_ms - self.started_ms)
+
+
+class CopyFailures:
+    """Logs why the copy of a move does not go on: as a warning if that lasts, and then once a minute."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._warn_at_ms: dict[int, int] = {}
+
+    @property
+    def moves(self) -> KeysView[int]:
+        """The moves whose last attempt has failed."""
+        return self._warn_at_ms.keys()
+
+    def note(self, move: int, reason: str) -> None:
+        now_ms = self._clock.now_ms()
+        if now_ms < self._warn_at_ms.setdefault(move, now_ms + WARN_AFTER_MS):
+            log.debug("copy_interrupted", move=move, reason=reason)
+        else:
+            self._warn_at_ms[move] = now_ms + WARN_AGAIN_MS
+            log.warning("move_copy_waits", move=move, reason=reason)
+
+    def clear(self, move: int) -> None:
+        self._warn_at_ms.pop(move, None)
+
+    def expire(self) -> None:
+        """Forget the moves that are not attempted any more."""
+        oldest_ms = self._clock.now_ms() - WARN_AGAIN_MS
+        self._warn_at_ms = {move: at_ms for move, at_ms in self._warn_at_ms.items() if at_ms > oldest_ms}

@@ -1,0 +1,171 @@
+"""The meta leader's part in moves of slots (docs/internals/moves.md, "Placement" and "Aborts")."""
+
+import sys
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.reports import RepeatLimit
+from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, placement_payload
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.waiting import Proposal
+from iotdb_cluster.protocol.payloads.moves import (
+    MetaStep,
+    intend_payload,
+    progress_payload,
+)
+from iotdb_cluster.storage.partition.moves import (
+    MoveBook,
+    MoveRecord,
+)
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.storage.partition.rebalancing import missing_transfers, next_moves
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.table import PartitionTable, SlotTransfer
+from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+
+log = structlog.get_logger()
+
+LEAST_BYTES_PER_MS = 1_000
+"""A move gets more time before its first bytes arrive, as if its files were divided at 1 MB/s."""
+
+
+class Stage(NamedTuple):
+    """Whether an undecided move is copied, and since when this leader has seen no progress of it."""
+
+    is_copied: bool
+    since_ms: int
+
+
+class PlanInputs(NamedTuple):
+    table: PartitionTable
+    leaving: frozenset[NodeId]
+    book: MoveBook
+    placement: Placement
+
+
+class MovePlan(NamedTuple):
+    next_moves: tuple[SlotTransfer, ...] = ()
+    headers: frozenset[NodeId] = frozenset()
+    """The headers that have slots to give or to get, now or in later moves."""
+
+
+class MovePlanner:
+    """Enters the wanted owners of slots, starts the moves that lead there, and aborts those that are stuck or useless.
+
+    It looks only at applied entries, so a new leader of the meta group continues where the last one stopped.
+    Without settings it starts no move.
+    """
+
+    def __init__(self, context: Context, reachability: Reachability, settings: MoveSettings | None) -> None:
+        self._context = context
+        self._reachability = reachability
+        self._settings = settings
+        self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
+        self._stages: dict[int, Stage] = {}
+        """Of the undecided moves, by number."""
+        self._planned_for: PlanInputs | None = None
+        self._plan = MovePlan()
+        self._logged_round: int | None = None
+
+    def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
+        return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
+
+    def _current_plan(self, roster: Roster, state: MetaState) -> MovePlan:
+        """Planning looks at every slot, so the plan is kept until one of its inputs changes."""
+        if self._settings is None:
+            return MovePlan()
+        book, placement = state.moves, state.placement
+        if placement.due:
+            return MovePlan(headers=roster.table.identifiers)
+        inputs = PlanInputs(roster.table, roster.leaving, book, placement)
+        if inputs != self._planned_for:
+            self._planned_for = inputs
+            transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
+            headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
+            self._plan = MovePlan(next_moves(transfers, book), headers)
+        return self._plan
+
+    def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:
+        """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
+        book, placement = meta.state.moves, meta.state.placement
+        self._abort_stuck_and_useless(meta.state, roster, now_ms)
+        if not all(map(roster.is_settled_group, roster.groups)):
+            return
+        if placement.due:
+            may_plan = not any(map(placement.awaits_sizes, placement.due))
+        else:
+            is_calm = not book.records and not self._current_plan(roster, meta.state).headers
+            may_plan = is_calm and bool(placement.to_regroup(roster.table, roster.staying))
+        if may_plan and self._repeats.allows(("plan", placement.round), now_ms):
+            self._propose_plan(meta.state, roster, now_ms)
+        for transfer in self._current_plan(roster, meta.state).next_moves:
+            payload = intend_payload(GroupId(transfer.source), GroupId(transfer.target), transfer.slots)
+            self._propose(("intend", book.newest, transfer), payload, now_ms)
+
+    def _propose_plan(self, state: MetaState, roster: Roster, now_ms: int) -> None:
+        """All groups have their members by now, so regrouping never delays the restoring of replicas."""
+        placement = state.placement
+        # The next node on the ring would change the groups again, so regrouping waits for all that are joining.
+        spare_bytes = {} if roster.joining else self._reachability.spare_bytes(roster.staying, now_ms)
+        has_links = supports(state.format, Feature.OWN_INSTALLS)
+        linkers = {group.header.identifier: group.members for group in roster.groups if has_links}
+        wanted = placement.plan(roster.table, roster.staying, state.moves, spare_bytes, linkers)
+        if placement.due or wanted != placement.wanted:
+            payload = placement_payload(PlacementPlan(placement.round, wanted))
+            self._context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
+        elif self._logged_round != placement.round and _would_regroup_with_room(state, roster):
+            self._logged_round = placement.round
+            databases = placement.to_regroup(roster.table, roster.staying)
+            log.warning("regrouping_waits", databases=databases, reason="a node is silent, joining, or short of disk")
+
+    def _abort_stuck_and_useless(self, state: MetaState, roster: Roster, now_ms: int) -> None:
+        undecided = {record.move.number: record for record in state.moves.records if record.decision is None}
+        self._stages = {number: stage for number, stage in self._stages.items() if number in undecided}
+        for number, record in undecided.items():
+            stage = self._stages.get(number)
+            if NodeId(record.move.target) in roster.leaving:
+                # The slots would have to move again, and the removal would wait for both copies.
+                self._abort(number, now_ms)
+            elif stage is None or stage.is_copied != record.copied or self._is_copying(record, state, now_ms):
+                self._stages[number] = Stage(record.copied, now_ms)
+            elif now_ms - stage.since_ms >= self._timeout_ms(record, state.placement):
+                log.warning("move_without_progress", move=number)
+                self._abort(number, now_ms)
+
+    def _is_copying(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
+        """True if a member of the target gets files. It copies one move after the other, so this one may wait its turn.
+
+        Behind the fence, writers wait. So that stage has a fixed time.
+        """
+        members = state.members_of(NodeId(record.move.target))
+        return not record.copied and any(self._reachability.is_copying(node.identifier, now_ms) for node in members)
+
+    def _abort(self, move: int, now_ms: int) -> None:
+        self._propose(("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
+
+    def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
+        """How long a move may show no progress. Dividing the files of a large database shows none."""
+        timeout_ms = 1_000 * (self._settings or MoveSettings()).timeout_s
+        if record.copied:
+            return timeout_ms
+        # The whole database counts, because all of its files are divided before any of its buckets is copied.
+        slots = set(record.move.slots)
+        size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
+        return timeout_ms + size // LEAST_BYTES_PER_MS
+
+    def _propose(self, key: object, payload: Payload, now_ms: int) -> None:
+        if self._repeats.allows(key, now_ms):
+            self._context.runtime.propose(META_GROUP, Proposal((payload,), (None,)))
+
+
+def _would_regroup_with_room(state: MetaState, roster: Roster) -> bool:
+    """False if nothing waits: one bucket may be so large that a further group would not make the nodes more even."""
+    unlimited = dict.fromkeys(roster.staying, sys.maxsize)
+    return state.placement.plan(roster.table, roster.staying, state.moves, unlimited) != state.placement.wanted

@@ -1,0 +1,191 @@
+"""Chooses the node from which a member of a move's target gets the files, and asks it for an offer."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.installs import digest_of
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import Busy, MalformedInput, OutcomeUnknown, RequestError, Unreachable
+from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.storage.partition.moves import MoveRecord
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import GroupId, Node, NodeId
+
+ASK_TIMEOUT_MS = 500
+"""Timeout of the question whether another member has its copy. It is asked again later."""
+
+SAME_SOURCE_MS = 1_000
+"""After a fence, ask only the source of the bulk for this long. It may not have applied the fence yet."""
+
+COPY_BYTES_PER_MS = 64 * MIB // 1_000
+"""A member waits for its own replica of the source for as long as a copy from another node would take at this rate."""
+
+
+@dataclass(frozen=True, slots=True)
+class MoveSource:
+    """A node that offers the files of a move, with their paths there in the order of `content.files`."""
+
+    node: Node
+    group: GroupId
+    content: MoveContent
+    paths: tuple[str, ...]
+
+
+class SourceChooser:
+    """Each replica of a move's source has the same points in other files. So a change of the source costs a whole copy.
+
+    - A node that is in the source, too, takes its own replica, whose files it can link.
+    - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
+    - Before format 9, an install names one set of files. Then all members ask the same nodes in the same order.
+
+    Each method returns an offer, or raises the refusal of the last node that it has asked.
+    """
+
+    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, call_timeout_ms: int) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._call_timeout_ms = call_timeout_ms
+
+    @property
+    def may_choose_own_files(self) -> bool:
+        return supports(self._cluster.state.format, Feature.OWN_INSTALLS)
+
+    async def for_bulk(self, record: MoveRecord, progress: CopyProgress) -> MoveSource:
+        members = self._members_of_source(record)
+        if _has_buckets(record):
+            # Each move of buckets begins with another member. If one cannot split its files, the next move avoids it.
+            first = record.move.number % max(1, len(members))
+            members = [*members[first:], *members[:first]]
+        nodes = _with_first(self._preferred(record, progress), progress.damaged_last(members))
+        return await self._first_offer(record, nodes, partial(self._waits_for_bulk, record, progress), fenced=False)
+
+    async def for_rest(self, record: MoveRecord, progress: CopyProgress) -> MoveSource:
+        """The files behind the fence."""
+        preferred = self._preferred(record, progress)
+        if self._is_patient(progress, preferred) and preferred is not None:
+            nodes = [preferred]
+        else:
+            nodes = _with_first(preferred, progress.damaged_last(self._members_of_source(record)))
+        return await self._first_offer(record, nodes, lambda node, refusal: False, fenced=True)
+
+    async def for_install(self, member: DataGroupMember, step: GroupStep, progress: CopyProgress) -> MoveSource:
+        """The files for an install entry that the leader has sent.
+
+        The leader serves them whatever the meta log says. That log may not know the move yet, or not any more, while
+        the group needs this member. But if the entry names no files, the usual source is cheaper while it has them.
+        """
+        record = None if step.names_files else self._cluster.state.moves.record(step.move)
+        is_held = record is not None and record.move.source not in record.ended
+        if record is not None and is_held and (preferred := self._preferred(record, progress)) is not None:
+            try:
+                return await self._offer_of(preferred, record, fenced=True)
+            except RequestError as refusal:
+                if refusal.code == Busy.code and self._is_patient(progress, preferred):
+                    raise
+        leader = None if member.leader is None else self._context.address_book.find(member.leader)
+        if leader is None or self._is_me(leader):
+            raise Busy(f"data group {member.group} has no other leader that could serve its install")
+        digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None
+        return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest)
+
+    async def check_bulk_at(self, node: Node, record: MoveRecord) -> None:
+        """Raise unless another member of the target has the bulk. It waits briefly: a fence may need this thread."""
+        await self._ask(node, record.move.target, record.move.number, ASK_TIMEOUT_MS)
+
+    def _members_of_source(self, record: MoveRecord) -> Sequence[Node]:
+        return self._cluster.state.members_of(NodeId(record.move.source))
+
+    def _is_me(self, node: Node) -> bool:
+        return node.identifier == self._context.me.identifier
+
+    def _preferred(self, record: MoveRecord, progress: CopyProgress) -> Node | None:
+        """The member of the source from which this node needs the least."""
+        members = self._members_of_source(record)
+        if progress.source in members:
+            return progress.source
+        if not self.may_choose_own_files or self._groups.get(record.move.source) is None:
+            return None
+        return next((node for node in members if self._is_me(node) and node not in progress.damaged_sources), None)
+
+    def _is_patient(self, progress: CopyProgress, source: Node | None) -> bool:
+        """True while it is better to wait for the last files of this source than to copy all files from another one."""
+        now_ms = self._context.clock.now_ms()
+        if progress.fenced_since_ms is None:
+            progress.fenced_since_ms = now_ms
+        patience_ms = SAME_SOURCE_MS
+        if source is not None and self._is_me(source):
+            patience_ms += (progress.total_bytes or 0) // COPY_BYTES_PER_MS
+        return now_ms - progress.fenced_since_ms < patience_ms
+
+    def _waits_for_bulk(self, record: MoveRecord, progress: CopyProgress, node: Node, refusal: RequestError) -> bool:
+        """True if a source is flushing or splitting its files, or may hear of the move in a moment."""
+        is_busy = refusal.code == Busy.code
+        if self._is_me(node) and self.may_choose_own_files and (is_busy or isinstance(refusal, OutcomeUnknown)):
+            return True
+        if not _has_buckets(record) or isinstance(refusal, Unreachable | OutcomeUnknown):
+            return False
+        now_ms = self._context.clock.now_ms()
+        if progress.refused_since_ms is None:
+            progress.refused_since_ms = now_ms
+        return is_busy or now_ms - progress.refused_since_ms < SAME_SOURCE_MS
+
+    async def _first_offer(
+        self, record: MoveRecord, nodes: Sequence[Node], waits: Callable[[Node, RequestError], bool], *, fenced: bool
+    ) -> MoveSource:
+        """A refusal that `waits` ends the search."""
+        refusal = RequestError(f"group {record.move.source} has no members")
+        for node in nodes:
+            try:
+                return await self._offer_of(node, record, fenced=fenced)
+            except RequestError as error:
+                if waits(node, error):
+                    raise
+                refusal = error
+        raise refusal
+
+    async def _offer_of(self, node: Node, record: MoveRecord, *, fenced: bool) -> MoveSource:
+        group = record.move.source
+        if not self._is_me(node):
+            return await self._ask(node, group, record.move.number, self._call_timeout_ms, fenced=fenced)
+        here = self._groups.get(group)
+        if here is None:
+            raise Unreachable(f"this node has no replica of data group {group}")
+        check_offer(here.store, self._cluster.state, record.move)
+        deadline = Deadline.after(self._context.clock, self._call_timeout_ms)
+        content, paths = await here.offers.offer_move(record, deadline, fenced=fenced)
+        return MoveSource(node, group, content, paths)
+
+    async def _ask(
+        self,
+        node: Node,
+        group: GroupId,
+        move: int,
+        timeout_ms: int,
+        *,
+        fenced: bool = False,
+        digest: bytes | None = None,
+    ) -> MoveSource:
+        data, paths = await self._context.peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest)
+        content = MoveContent.decode(data)
+        if len(paths) != len(content.files):
+            raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
+        return MoveSource(node, group, content, paths)
+
+
+def _has_buckets(record: MoveRecord) -> bool:
+    return record.move.slots[-1] >= SLOT_COUNT
+
+
+def _with_first(first: Node | None, nodes: Sequence[Node]) -> list[Node]:
+    return sorted(nodes, key=lambda node: node != first)

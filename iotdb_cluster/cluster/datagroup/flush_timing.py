@@ -1,0 +1,130 @@
+"""Decides when a replica flushes its memory (docs/internals/storage.md, "Flushes")."""
+
+from enum import Enum
+from typing import Protocol
+
+from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import EntryId
+
+QUICK_FLUSH_BYTES = 4 * MIB
+"""A stopping node flushes a group only if it has at most this much in memory."""
+
+CHECKS_PER_LIMIT = 1_000
+"""While single writes come, a replica checks so often until memory or the log has reached its limit."""
+
+PHASES = 3
+"""The replicas of a group flush at this many different times."""
+
+
+class Member(snapshots.Member, Protocol):
+    context: Context
+    applied: EntryId
+
+
+class FlushReason(Enum):
+    OWN_SHARE = "this replica flushes early, to get out of step with the others"
+    REQUESTED = "somebody waits for it"
+    LONG_LOG = "the log can drop its entries only after a flush"
+    OLD_POINTS = "points have waited for `flush_interval_s`"
+    STORE = "memory is full, or the flush frees enough disk"
+
+
+class Phase(Enum):
+    """A flush slows a node down. All replicas get the same points, so their memories would be full at the same time."""
+
+    IN_STEP = "the other replicas probably began their last flush at the same time, or none has flushed yet"
+    STAGGERED = "this replica's memory is full at other times than theirs"
+
+
+class FlushTiming:
+    """Says whether a flush is due, and why. It begins none. Its methods are called in a turn."""
+
+    def __init__(self, member: Member, space: SpacePolicy) -> None:
+        self._member = member
+        self._space = space
+        self._phase = Phase.IN_STEP
+        self.is_requested = False
+        self.flushed_at_ms = member.context.clock.now_ms()
+        """When the last flush ended."""
+        self._filling_since_ms: int | None = None
+        self._last_turn = (0, 0)
+        """The last entry and the number of all points that were applied at the end of the last turn."""
+        self._check_at_index = 0
+        self._check_at_bytes = 0
+        """The entry and the size of memory from which on even a single write causes a check."""
+
+    def may_skip_turn(self) -> bool:
+        """True if this turn has applied one write, and the group has hardly grown since the last check.
+
+        Checking for jobs after each single row would take a twentieth of its time. Any other turn checks, so a job that
+        is due waits for the next heartbeat at most.
+        """
+        store, index = self._member.store, self._member.applied.index
+        last_index, last_points = self._last_turn
+        self._last_turn = (index, store.applied_points)
+        is_one_write = index == last_index + 1 and store.applied_points > last_points
+        is_small = index < self._check_at_index and store.memory_bytes < self._check_at_bytes
+        return is_one_write and is_small and not self.is_requested
+
+    def check(self, *, has_time: bool) -> FlushReason | None:
+        """The reason for a flush now, if any. Without `has_time`, the store's own wishes wait unless memory is full."""
+        member, store = self._member, self._member.store
+        self._check_at_index = member.applied.index + member.context.settings.log_memory_entries // CHECKS_PER_LIMIT
+        self._check_at_bytes = store.memory_bytes + store.memtable_limit_bytes // CHECKS_PER_LIMIT
+        worth_bytes = self._space.worthwhile_bytes(self.flushed_at_ms)
+        has_room = worth_bytes is not None
+        if self._phase is Phase.IN_STEP and has_room and self._has_filled_own_share():
+            return FlushReason.OWN_SHARE
+        if self.is_requested:
+            return FlushReason.REQUESTED
+        if self._is_log_too_long():
+            return FlushReason.LONG_LOG
+        if self._is_memory_old() and has_room:
+            return FlushReason.OLD_POINTS
+        return FlushReason.STORE if store.wants_flush(has_time=has_time, worth_bytes=worth_bytes) else None
+
+    def note_begin(self, reason: FlushReason) -> None:
+        """Call this before the store begins the flush. Any reason but a replica's own memory is common to all."""
+        store = self._member.store
+        is_own = reason is FlushReason.OWN_SHARE or store.memory_bytes > store.memtable_limit_bytes
+        self._phase = Phase.STAGGERED if is_own else Phase.IN_STEP
+        self.is_requested = False
+        self._filling_since_ms = None
+
+    def note_end(self) -> None:
+        self.flushed_at_ms = self._member.context.clock.now_ms()
+
+    @property
+    def is_quick(self) -> bool:
+        """True if a flush is useful, takes only a moment, and has room on the disk."""
+        is_small = 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES
+        return is_small and self._space.worthwhile_bytes(self.flushed_at_ms) is not None
+
+    def _has_filled_own_share(self) -> bool:
+        member, store = self._member, self._member.store
+        filled = PHASES * store.memory_bytes // store.memtable_limit_bytes
+        membership = member.raft.membership
+        if not filled or membership is None:
+            return False
+        rank = sum([other < member.context.me.identifier for other in membership.members])
+        return filled >= PHASES - rank % PHASES
+
+    def _is_log_too_long(self) -> bool:
+        """True if the log has too many entries or bytes that no file covers."""
+        member = self._member
+        settings, covered = member.context.settings, member.store.covered.index
+        if member.applied.index - covered >= settings.log_memory_entries:
+            return True
+        # The log also holds the points in memory. They alone must not cause a flush before memory is full.
+        return member.raft.log.bytes_behind(covered) >= (settings.memtable_limit_mb + settings.log_memory_mb) * MIB
+
+    def _is_memory_old(self) -> bool:
+        context = self._member.context
+        if not (context.settings.flush_interval_s and self._member.store.memory_bytes):
+            return False
+        if self._filling_since_ms is None:
+            self._filling_since_ms = context.clock.now_ms()
+        return context.clock.now_ms() - self._filling_since_ms >= context.settings.flush_interval_s * 1_000
