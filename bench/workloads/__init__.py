@@ -20,6 +20,7 @@ from bench.workloads import (
     long_series,
     membership,
     mqtt,
+    node_changes,
     overload,
     pipes,
     queries,
@@ -97,6 +98,7 @@ WORKLOADS = {
     "commands": Workload(commands.commands),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
+    "changes": Workload(node_changes.changes, (3,), release_nodes=3),
     "scaling": Workload(spread.scaling, (12, 6, 3), release_nodes=3),
     "spread": Workload(spread.spread, (6, 3), ()),
 }

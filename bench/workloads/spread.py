@@ -16,6 +16,7 @@ from bench.load import Load
 from bench.run import Run
 from bench.systems.cluster import TIMEOUT_MS, Cluster
 from bench.systems.system import wait_for
+from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
 from iotdb_cluster.client.session import Session
@@ -175,10 +176,10 @@ def _grow_and_shrink(run: Run, cluster: Cluster) -> None:
     for _ in range(GROWN - REPLICAS):
         cluster.local.add_node()
         cluster.local.wait_until_ready()
-        _settle(cluster)
+        settle(cluster)
     alter = f"ALTER DATABASE root.plant WITH DATA_REGION_GROUP_NUM={GROWN}"
     _change(run, cluster, "grown to 6 and spread", partial(cluster.session.execute, alter))
-    _change(run, cluster, "one node removed", partial(_remove, cluster))
+    _change(run, cluster, "one node removed", partial(remove_node, cluster, cluster.local.nodes[-1]))
 
 
 def _change(run: Run, cluster: Cluster, name: str, begin: Callable[[], object]) -> None:
@@ -187,7 +188,7 @@ def _change(run: Run, cluster: Cluster, name: str, begin: Callable[[], object]) 
     clients = [partial(_paced_rows, port, f"plant.probes.p{number}") for number in range(16)]
     with Load(clients) as load, load.burst() as during:
         begin()
-        _settle(cluster)
+        settle(cluster)
     run.add(f"{name}, s", cluster, during.ended_at_s.max() - during.begun_at_s.min())
     run.add(f"{name}, longest wait of a write, s", cluster, during.waits_s.max() - PAUSE_S)
     _add_shares(run, cluster, f"{name}, ")
@@ -199,8 +200,8 @@ def _paced_rows(port: int, path: str) -> Iterator[None]:
         yield
 
 
-def _remove(cluster: Cluster) -> None:
-    *others, node = cluster.local.nodes
+def remove_node(cluster: Cluster, node: LocalNode) -> None:
+    others = [other for other in cluster.local.nodes if other is not node]
     removal = Removal((node.ip, node.meta_port), [(each.ip, each.meta_port) for each in others], lambda text: None)
     if removal.run(CHANGE_TIMEOUT_S, wait=True) is not RemovalResult.GONE:
         raise RuntimeError(f"{node.name} was not removed")
@@ -208,7 +209,7 @@ def _remove(cluster: Cluster) -> None:
     cluster.local.nodes.remove(node)
 
 
-def _settle(cluster: Cluster) -> None:
+def settle(cluster: Cluster) -> None:
     def is_settled() -> bool:
         report = cluster.report()
         return report.change is None and len(report.slots) == len(cluster.local.nodes)
