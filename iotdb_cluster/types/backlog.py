@@ -1,23 +1,61 @@
 """The times of changed points that continuous queries and pipes still have to look at."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from enum import Enum
 from itertools import pairwise
 from typing import NamedTuple
 
-from iotdb_cluster.types.paths import WILDCARD, nodes_of
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, path_above
+from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 SPANS_MAX = 64
 """More spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
 
+NAMED_SPANS_MAX = 256
+"""So many exact deletes are kept besides, and as many dropped series."""
+
+
+class SpanKind(Enum):
+    """What has happened at the times of a span. The values are stored, before the pattern."""
+
+    WRITE = "write"
+    SOME_DELETES = ""
+    """Some of these times and series were deleted. The pattern is that of a plan, so it matches all below it."""
+    EXACT_DELETE = "="
+    """All these times and series were deleted. It needs `Feature.EXACT_DELETES`, like the next one."""
+    DROPPED_SERIES = "-"
+    """These series were deleted themselves. Their results stay, and so do their points at the centre of a pipe."""
+
 
 class Span(NamedTuple):
-    """Changes from `first` to `last`, both included. `deleted` is the pattern of a DELETE, and empty for writes."""
+    """Changes from `first` to `last`, both included. `deleted` has a kind and a pattern, or is empty for writes."""
 
     first: int
     last: int
     deleted: str = ""
 
+    @classmethod
+    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> "Span":
+        return cls(first, last, kind.value + pattern)
+
+    @property
+    def kind(self) -> SpanKind:
+        return _KINDS_BY_SIGN.get(self.deleted[:1], SpanKind.SOME_DELETES)
+
+    @property
+    def pattern(self) -> Pattern:
+        """The series of any kind but a write."""
+        if self.kind is SpanKind.SOME_DELETES:
+            return Pattern.parse(self.deleted)
+        return Pattern.of_statement(self.deleted[1:])
+
+    def blurred(self) -> "Span":
+        """An exact delete as one of `SOME_DELETES`, which every release reads, and which may be joined with others."""
+        return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
+
+
+_KINDS_BY_SIGN = {"": SpanKind.WRITE, "=": SpanKind.EXACT_DELETE, "-": SpanKind.DROPPED_SERIES}
 
 ALL_TIMES = Span(LEAST_TIME, GREATEST_TIME)
 
@@ -38,6 +76,9 @@ class Backlog(NamedTuple):
     def with_taken(self, spans: Iterable[Span]) -> "Backlog":
         """More work, which the worker itself has found."""
         return self._replace(taken=joined([*self.taken, *spans]))
+
+    def blurred(self) -> "Backlog":
+        return Backlog(self.round, joined(map(Span.blurred, self.taken)), joined(map(Span.blurred, self.waiting)))
 
     def without(self, done: Iterable[Span]) -> "Backlog":
         """For a worker that takes its times in any order."""
@@ -75,14 +116,44 @@ def subtracted(spans: Iterable[Span], done: Iterable[Span]) -> list[Span]:
 
 
 def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
-    """At most `SPANS_MAX` spans that cover these. They are sorted, and those of writes come first."""
+    """A bounded number of spans that cover these. They are sorted, and those of writes come first.
+
+    An exact delete is never widened. If there are too many, some of them are blurred.
+    """
+    found = without_overlaps(spans)
+    if len(found) <= SPANS_MAX:
+        return tuple(found)
+    exact = [span for span in found if span.kind is SpanKind.EXACT_DELETE]
+    dropped = [span for span in found if span.kind is SpanKind.DROPPED_SERIES]
+    others = [span for span in found if span.kind in (SpanKind.WRITE, SpanKind.SOME_DELETES)]
+    if len(dropped) > NAMED_SPANS_MAX:
+        dropped[NAMED_SPANS_MAX - 1 :] = [_hull_of_dropped(dropped[NAMED_SPANS_MAX - 1 :])]
+    others = without_overlaps([*others, *(span.blurred() for span in exact[NAMED_SPANS_MAX:])])
+    others = _with_neighbours_joined(others)
+    if not (exact or dropped):
+        return tuple(others)
+    return tuple(without_overlaps([*others, *exact[:NAMED_SPANS_MAX], *dropped]))
+
+
+def without_overlaps(spans: Iterable[Span]) -> list[Span]:
+    """The same times, sorted. Only spans of one pattern that touch each other are joined."""
     found: list[Span] = []
     for span in sorted(spans, key=lambda span: (span.deleted, span.first)):
         if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:
-            span = _hull(found.pop(), span)
-        found.append(span)
-    if len(found) <= SPANS_MAX:
-        return tuple(found)
+            found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
+        else:
+            found.append(span)
+    return found
+
+
+def _hull_of_dropped(spans: Sequence[Span]) -> Span:
+    above = path_above(span.pattern.wide for span in spans)
+    first = min(span.first for span in spans)
+    last = max(span.last for span in spans)
+    return Span.of(SpanKind.DROPPED_SERIES, above + BELOW, first, last)
+
+
+def _with_neighbours_joined(found: list[Span]) -> list[Span]:
     distances = [_distance(one, other) for one, other in pairwise(found)]
     while len(found) > SPANS_MAX:
         at = distances.index(min(distances))
@@ -90,7 +161,7 @@ def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
         # Only the distances to the two neighbours of the new span have changed.
         low = max(0, at - 1)
         distances[low : at + 2] = [_distance(one, other) for one, other in pairwise(found[low : at + 2])]
-    return tuple(found)
+    return found
 
 
 def _distance(one: Span, other: Span) -> tuple[bool, bool, int]:

@@ -65,6 +65,10 @@ class PlanKind(IntEnum):
     """Data group, format 7. Like EXPIRE_IN_PART, but the number may be 0, and its deletions may have exceptions."""
     WIDEN = 93
     """Data group, format 7. `str path | u8 type | u8 step | str token`: a step in widening the type of a series."""
+    DELETE_NAMED = 94
+    """Data group, format 9. Like DELETE_BETWEEN, then a `NamedSeries`."""
+    DELETE_NAMED_TIMESERIES = 95
+    """Data group, format 9. Like DELETE_TIMESERIES, then a `NamedSeries`."""
 
 
 @value
@@ -78,6 +82,21 @@ class InsertPlan:
 
 
 @value
+class NamedSeries:
+    """The series that a deleting statement names. It needs `Feature.EXACT_DELETES`.
+
+    Each replica finds them when it applies the entry. So the entry means the same for a series that was created after
+    the statement had been checked. The `path` of such a plan only finds the databases, and may match more series.
+    """
+
+    pattern: str
+    """It may have any wildcards."""
+    matches_below: bool
+    by_alias: bool
+    """True if its last node may be the alias of a series."""
+
+
+@value
 class DeletePlan:
     """Delete the points from `first` to `time`, both included, of all series that match `path`.
 
@@ -87,6 +106,7 @@ class DeletePlan:
     time: int
     path: str
     first: int = LEAST_TIME
+    named: NamedSeries | None = None
 
 
 @value
@@ -200,6 +220,7 @@ class DeleteTimeseriesPlan:
     """Delete all series that match `path`, and their data."""
 
     path: str
+    named: NamedSeries | None = None
 
 
 @value

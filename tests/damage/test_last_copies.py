@@ -11,7 +11,7 @@ from tests.apps.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, sit
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.nodes.rig import new_nodes, running, wait_for
-from tests.project.followers import COUNTS, Followers, points_below
+from tests.project.followers import COUNTS, Followers, points_below, quick_queries
 
 pytestmark = pytest.mark.slow
 
@@ -79,6 +79,44 @@ def test_keep_spares_the_last_generation_from_before_the_loss(server):
     assert [5] == generations()
 
 
+DAILY = f"CREATE CQ days BEGIN SELECT sum(s) INTO root.days.d(s) FROM {SOURCE}.d GROUP BY(1d) END"
+DAYS = "SELECT s FROM root.days.d"
+
+
+def lose_points_of_results(server):
+    fill(server)
+    server.sql("SET TIME_ZONE = 'UTC'", DAILY)
+    wait_for(lambda: [(0, 22), (DAY_MS, 3.5)] == server.sql(DAYS), "the sums")
+    server.run("backup", "nightly")
+    lose_newest_file(server.node)
+
+
+def test_results_outlive_their_lost_points_and_follow_late_ones_once_a_merge_has_brought_those_back(server):
+    with quick_queries():
+        lose_points_of_results(server)
+        write(server, f"(5, 1), ({DAY_MS + 5}, 1)")
+        wait_for(lambda: server.sql("SHOW CQ LOSSES"), "the late points are listed")
+        assert [(0, 22), (DAY_MS, 3.5)] == server.sql(DAYS)
+
+        server.run("restore", "nightly", "--merge", "--overwrite", "--database", SOURCE)
+        wait_for(lambda: [(0, 23), (DAY_MS, 4.5)] == server.sql(DAYS), "the late points count")
+    assert [] == server.sql("SHOW CQ LOSSES")
+
+
+@pytest.mark.parametrize("options", [["--merge"], []])
+def test_a_backup_from_after_the_loss_refills_nothing_and_its_restore_keeps_the_results(server, options):
+    with quick_queries():
+        lose_points_of_results(server)
+        write(server, f"({3 * DAY_MS}, 7)")
+        server.run("backup", "nightly")
+        server.sql("DROP CQ days", *([] if options else ["DROP DATABASE root.**"]))
+        server.run("restore", "nightly", *options)
+        server.sql("SET TIME_ZONE = 'UTC'", *([DAILY] if options else []))
+        write(server, f"({4 * DAY_MS}, 8)")
+        wait_for(lambda: (4 * DAY_MS, 8) in server.sql(DAYS), "the query has run")
+    assert [(0, 22), (DAY_MS, 3.5), (3 * DAY_MS, 7), (4 * DAY_MS, 8)] == server.sql(DAYS)
+
+
 def test_a_backup_of_the_stopped_node_has_the_results_of_the_lost_points(server):
     fill(server)
     Followers(server.node.client_address, SOURCE)
@@ -92,19 +130,6 @@ def test_a_backup_of_the_stopped_node_has_the_results_of_the_lost_points(server)
     server.run("restore", "results", "--database", COUNTS, "--as", "root.saved")
     with server.session() as session:
         assert {("d.s", 0): 2, ("d.s", DAY_MS): 1} == points_below(session, "root.saved")
-
-
-def test_a_query_computes_a_changed_window_without_the_lost_points_until_they_are_merged(server):
-    fill(server)
-    followers = Followers(server.node.client_address, SOURCE)
-    server.run("backup", "nightly")
-    lose_newest_file(server.node)
-    write(server, f"({DAY_MS + 1}, 4.5), ({DAY_MS + 2}, 5.5)")
-    with server.session() as session:
-        wait_for(lambda: 2 == points_below(session, COUNTS).get(("d.s", DAY_MS)), "the window is computed again")
-    server.run("restore", "nightly", "--merge", "--overwrite", "--at", 1)
-    assert POINTS.items() < points_of(server).items()
-    followers.check()
 
 
 def test_keep_spares_that_generation_and_its_files_even_if_it_is_damaged(server):

@@ -285,7 +285,7 @@ def finishes_waiting_times_too(self, done):
     )
 
 
-def repeats_the_deletes(self, spans, link):
+def repeats_the_deletes(self, spans, link, deletes):
     removals = [
         centre.Removal(device, name, span.first, span.last)
         for span in spans
@@ -302,7 +302,7 @@ async def takes_any_fencing_token(call, sender):
 
 def with_link(method, **changed):
     original = getattr(Copier, method)
-    return lambda self, spans, link: original(self, spans, link._replace(**changed))
+    return lambda self, spans, link, *rest: original(self, spans, link._replace(**changed), *rest)
 
 
 def taking_for(wrong, taken):

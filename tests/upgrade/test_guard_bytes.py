@@ -4,13 +4,24 @@ from dataclasses import replace
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ContinuousQueryAdvanced, RunNotes
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+    ContinuousQueryAdvanced,
+    IncompleteRangesChanged,
+    RunNotes,
+)
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.reader import blob, text
+from iotdb_cluster.types.backlog import Span, SpanKind
 from iotdb_cluster.types.entries import EntryKind
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
+from tests.apps.pipe.samples import OPTIONS
 
 QUERY = ContinuousQuery("q", "text", "root", b"", "Z", 5, 0, (), ())
 
@@ -34,3 +45,38 @@ def test_waiting_results():
     state = replace(MetaState(), continuous_queries=ContinuousQueries((QUERY,)))
     state = with_section(state, "waiting results", f"00000001 0b0001 00000001 71 0c0002 {record} 00")
     assert (QUERY._replace(waiting=waiting),) == state.continuous_queries.queries
+
+
+def test_named_deletes():
+    named = NamedSeries("p", matches_below=False, by_alias=True)
+    for plan, data in (
+        (DeletePlan(7, "a", 3, named), "5e 00000001 61 0000000000000003 0000000000000007 00000001 70 00 01"),
+        (DeleteTimeseriesPlan("a", named), "5f 00000001 61 00000001 70 00 01"),
+    ):
+        assert (plan, bytes.fromhex(data)) == (decode_plan(bytes.fromhex(data)), encode_plan(plan))
+    assert [SpanKind.WRITE, SpanKind.SOME_DELETES, SpanKind.EXACT_DELETE, SpanKind.DROPPED_SERIES] == [
+        Span(1, 2, deleted).kind for deleted in ("", "root.a", "=root.a", "-root.a")
+    ]
+
+    span = "0a0001 0000000000000001 0a0002 0000000000000002 0b0003 00000002 3d70 00"
+    state = replace(MetaState(), pipes=Pipes((Pipe(OPTIONS._replace(name="p"), "sender", 0),)))
+    state = with_section(state, "named deletes", f"00000001 0b0001 00000001 70 0f0002 0c 00000001 {span} 00")
+    assert (Span(1, 2, "=p"),) == state.pipes.named("p").deletes
+
+
+def test_incomplete_ranges():
+    times = "0b0001 00000004 726f6f74 0a0002 0000000000000001 0a0003 0000000000000002"
+    record = f"0b0001 00000001 64 0b0002 00000001 ff 020003 01 0f0004 0c 00000001 {times} 020004 01 00"
+    record += f" 0f0005 0c 00000001 {times} 00 00"
+    plain = SeriesTimes("root", 1, 2)
+    expected = IncompleteRecord("d", b"\xff", True, (replace(plain, is_cut=True),), (plain,))
+    assert (expected,) == with_section(
+        MetaState(), "incomplete ranges", f"00000001 {record}"
+    ).continuous_queries.incomplete
+
+    added = f"0f0002 0c 00000001 {record}"
+    data = bytes.fromhex(
+        f"1c 0b0001 00000001 64 {added} 0f0003 0c 00000001 {times} 00 0f0004 0b 00000001 00000001 ee 00"
+    )
+    step = IncompleteRangesChanged(RangesChanged("d", (expected,), (plain,), (b"\xee",)))
+    assert (step, data) == (decode_change(EntryKind.CONTINUOUS_QUERY, data), step.encode())

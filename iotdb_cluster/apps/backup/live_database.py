@@ -13,14 +13,19 @@ from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.types.devices import RowChoice
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.schema import DataType, LogicalType, Measurement
+
+_SERIES_OF_SCAN = 100
 
 SeriesTypes = Mapping[str, DataType | LogicalType]
 """The type of each measurement of a device."""
@@ -65,6 +70,30 @@ class LiveDatabase:
         step = RulesAdded(expired=tuple(times.items()), is_restore=True)
         self._calls.call("backupStep", step.encode(), None)
 
+    def state(self) -> MetaState:
+        return state_of(self._calls)
+
+    def change_ranges(self, change: RangesChanged) -> None:
+        self._calls.call("backupStep", IncompleteRangesChanged(change).encode(), None)
+
+    def first_times(self, types: Mapping[str, SeriesTypes], first: int, last: int) -> dict[str, int]:
+        """The time of the first point from `first` to `last`, for those series of some devices that have one."""
+        similar: dict[int, list[str]] = {}
+        for device in sorted(types):
+            similar.setdefault(id(types[device]), []).append(device)
+        found: dict[str, int] = {}
+        for devices in similar.values():
+            stored = [(name, _stored_type(kind)) for name, kind in types[devices[0]].items()]
+            for low in range(0, len(stored), _SERIES_OF_SCAN):
+                partials = tuple(Partial(PartialFunction.MIN_TIME, key) for key in stored[low : low + _SERIES_OF_SCAN])
+                aggregation = Aggregation(list(range(len(devices))), partials)
+                for block in self._reads.query(
+                    DeviceScan(devices, None, first, last, RowChoice.ALL, aggregation=aggregation)
+                ):
+                    for path, time in _times_in(block, partials):
+                        found[path] = min(time, found.get(path, time))
+        return found
+
     def devices_with_points(self, devices: Sequence[str], first: int, last: int) -> set[str]:
         blocks = self._reads.scan(devices, None, first, last, RowChoice.NEWEST)
         return {device for block in blocks for device in block.devices}
@@ -93,6 +122,20 @@ class LiveDatabase:
             refused = self._writes.insert_blocks([TableBlock(block_of(piece), np.arange(len(piece)), piece.points)])
             expired += count_expired_points(piece, refused)
         return expired
+
+
+def _stored_type(kind: DataType | LogicalType) -> DataType:
+    return kind.stored_as if isinstance(kind, LogicalType) else kind
+
+
+def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple[str, int]]:
+    """The series and the value of each partial aggregate of a block that is not null."""
+    places = np.arange(len(block.devices)).repeat(block.counts)
+    for partial in partials:
+        if partial.series is not None and (column := block.columns.get(partial.column)) is not None:
+            present = column.present(places)
+            for place, time in zip(present.times.tolist(), present.values.tolist(), strict=True):
+                yield series_path(block.devices[place], partial.series[0]), time
 
 
 def _scanned_together(device_count: int) -> list[tuple[int, int]]:

@@ -13,11 +13,10 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
-from iotdb_cluster.apps.backup.parts import expired_times
+from iotdb_cluster.apps.backup.missing_points import MissingPoints
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.restores import group_limit_of
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, runs_in, saved_rows
-from iotdb_cluster.sql.times import UNITS_NS
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
@@ -27,13 +26,11 @@ from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
-from iotdb_cluster.types.ttl_rules import expired_for, rule_for
+from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.widening import may_round, widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
 """In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
-DEVICE_RULES_MAX_COUNT = 100
-"""The meta state keeps each expired time for good. So more devices than these share the rule of their TTL."""
 
 
 SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
@@ -109,15 +106,19 @@ class Merger:
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
-        if not self._options.is_dry_run:
-            self._record_expiry()
         parts, span = self._generation.databases[self._path], self._options.span
+        names = {device: [each.name for each in self._measurements_of(device)] for device in self._chosen}
+        missing = MissingPoints(self._generation.state, self._path, parts, self._live, names)
+        if not self._options.is_dry_run:
+            missing.record_before_merge()
         self._progress.begin(self._live.path, sum(file.rows for part in parts for file in files_within(part, span)))
         for saved in saved_rows(self._archive, parts, span, self._saved_devices):
             rows = self._with_live_types(replace(saved, devices=tuple(map(self._renamed, saved.devices))))
             if len(rows):
                 self._merge(rows)
             self._progress.advance(len(saved))
+        if not (self._options.is_dry_run or self._counts.unfit):
+            missing.record_refill(span)
         return self._counts
 
     def _renamed(self, path: str) -> str:
@@ -159,38 +160,6 @@ class Merger:
             else:
                 found[each.name] = _NO_PLACE
         return found
-
-    # -- expiry --------------------------------------------------------------------------------------------------------
-
-    def _record_expiry(self) -> None:
-        """Tell the cluster how far the saved points had expired, before it gets any of them.
-
-        Otherwise a continuous query would take the rest of a partly expired window for all of it, and replace the
-        result of the whole window. A device with its own history is exempt, so its results stay correctable.
-        """
-        saved = expired_times(self._generation.state, self._path, self._generation.databases[self._path])
-        rules = {self._renamed(rule): time for rule, time in saved.items()}
-        if max(rules.values()) == LEAST_TIME:
-            return
-        devices_by_rule: dict[str, list[str]] = {}
-        for device in self._chosen:
-            devices_by_rule.setdefault(rule_for(device, rules), []).append(device)
-        times = dict.fromkeys(rules, LEAST_TIME)
-        for rule, time in rules.items():
-            if time != LEAST_TIME and rule in devices_by_rule:
-                times |= dict.fromkeys(self._paths_to_record(rule, devices_by_rule[rule], time), time)
-        if max(times.values()) != LEAST_TIME:
-            self._live.record_expiry(times)
-
-    def _paths_to_record(self, rule: str, devices: Sequence[str], time: int) -> list[str]:
-        """The devices that lack points in the day before a time or in the day after it, or a rule that covers them."""
-        day = self._generation.state.precision.from_ns(UNITS_NS["d"])
-        before = self._live.devices_with_points(devices, max(LEAST_TIME, time - day), time)
-        after = self._live.devices_with_points(devices, min(GREATEST_TIME, time + 1), min(GREATEST_TIME, time + day))
-        without_history = sorted(set(devices) - (before & after))
-        if len(without_history) == len(devices) or len(without_history) > DEVICE_RULES_MAX_COUNT:
-            return [rule]
-        return without_history
 
     # -- points --------------------------------------------------------------------------------------------------------
 

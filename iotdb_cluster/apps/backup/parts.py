@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file
 from iotdb_cluster.pending import drive
@@ -78,3 +79,10 @@ def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[st
         last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
         expired = latest_expiry(expired, last)
     return expiry_in(path, expired)
+
+
+def incomplete_records(state: MetaState, path: str, parts: Sequence[Part], target: str) -> tuple[IncompleteRecord, ...]:
+    """What a database was known to lack, for its copy at `target`. Its meta group may not have heard of every loss."""
+    records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
+    records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}
+    return tuple(record.moved_to(target) for record in records.values())

@@ -12,7 +12,7 @@ from itertools import accumulate
 import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
-from iotdb_cluster.apps.backup.parts import Part, expired_times
+from iotdb_cluster.apps.backup.parts import Part, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.apps.backup.sources import Calls, state_of
@@ -21,12 +21,14 @@ from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, 
 from iotdb_cluster.cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged, RulesAdded
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.partition.placement import ALL_GROUPS
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
@@ -150,8 +152,19 @@ class Restorer:
             ttl_ms = FOR_EVER
         if ttls or any(time != LEAST_TIME for _, time in times):
             self.calls.call("backupStep", RulesAdded((), times, tuple(ttls.items()), is_restore=True).encode(), None)
+        if records := incomplete_records(saved, path, parts, target):
+            self._record_incomplete(RangesChanged(target, added=records))
         self.calls.call("backupStep", encode_step(RestoreDone(target, source, ttl_ms, tag_keys)), None)
         return points
+
+    def _record_incomplete(self, change: RangesChanged) -> None:
+        if supports(state_of(self.calls).format, Feature.INCOMPLETE_RANGES):
+            self.calls.call("backupStep", IncompleteRangesChanged(change).encode(), None)
+            return
+        self.progress.say(
+            f"{change.database} had lost points, which this cluster cannot record before its upgrade is complete: "
+            "a continuous query may replace the results of those times"
+        )
 
     def restore_accounts(self) -> None:
         """Add the users and roles that the cluster lacks. Its administrator keeps the password."""

@@ -3,7 +3,7 @@
 Each method takes spans in the order of their urgency, and handles as many of them as the link carries in some seconds.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import chain
@@ -20,15 +20,16 @@ from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
 from iotdb_cluster.cluster.metagroup.derived.pipe import Link
+from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
-from iotdb_cluster.types.paths import WILDCARD, nodes_of
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, joined, subtracted, within
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import SeriesRanges
 from iotdb_cluster.types.widening import NARROWER
 
@@ -86,10 +87,11 @@ class Copier:
         outcome.without_surplus = subtracted([piece.span for piece in protected], centre_only)
         return outcome
 
-    def carry_deletes(self, spans: Sequence[Span], link: Link) -> Outcome:
+    def carry_deletes(self, spans: Sequence[Span], link: Link, deletes: Sequence[Span] | None) -> Outcome:
         """Remove the points that the edge lacks at these times, of the series that the patterns match.
 
         A DELETE itself is never repeated. Its span may be joined from several, and so cover more than they did.
+        `deletes` says what they have named. It is None if the edge cannot tell, because it lacks format 9.
         """
         if self._conflicts.protects_all:
             link = link._replace(protected_ranges=(ALL_TIMES,))
@@ -97,8 +99,24 @@ class Copier:
         outcome = Outcome.of(pieces)
         with self._outbox(outcome) as outbox:
             for surplus in self._deleted_points(pieces, outcome):
-                self._remove(surplus, link, outcome, outbox)
+                named = surplus if deletes is None else self._named_by(deletes, surplus, outcome)
+                self._remove(named, link, outcome, outbox)
         return outcome
+
+    def times_without_dropped_series(self, deletes: Sequence[Span]) -> list[Span]:
+        """For each series that the edge has just dropped, the times at which the centre has no points of it.
+
+        Only at these times will a DELETE be carried if the series is created again.
+        """
+        database = self._edge.database.path
+        free: list[Span] = []
+        for dropped in deletes:
+            if dropped.kind is SpanKind.DROPPED_SERIES and dropped.last == GREATEST_TIME:
+                pattern = dropped.pattern
+                keys = {key for key in self._schemas.series_at_centre() if pattern.matches(_path_of(database, key))}
+                times = self._extent_at_centre(keys)
+                free += subtracted([dropped], [times._replace(deleted=dropped.deleted)] if times else [])
+        return free
 
     def list_deletes(self, spans: Sequence[Span]) -> Outcome:
         """As `carry_deletes`, for a sender that must not remove anything."""
@@ -167,6 +185,26 @@ class Copier:
     def _series_at_centre(self, pieces: Sequence[Piece], devices: tuple[str, ...]) -> list[RangeDigest]:
         scopes = [Scope(piece.span.first, piece.span.last, devices) for piece in pieces if devices]
         return [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
+
+    def _extent_at_centre(self, keys: Collection[SeriesKey]) -> Span | None:
+        """From the first to the last point of some series."""
+        devices = tuple(sorted({device for device, _ in keys}))
+        scopes = [Scope(LEAST_TIME, GREATEST_TIME, devices)] if devices else []
+        tables = self._centre.digests(scopes, by_series=True)
+        digests = [digest for table in tables for digest in table.values() if digest.key in keys]
+        if not digests:
+            return None
+        return Span(min(digest.first for digest in digests), max(digest.last for digest in digests))
+
+    def _named_by(self, deletes: Sequence[Span], surplus: Sequence[Difference], outcome: Outcome) -> list[Difference]:
+        """The parts of a surplus that a DELETE has certainly removed at the edge. Lists those that are in doubt."""
+        named: list[Difference] = []
+        for diff in surplus:
+            verdict = judge_surplus(deletes, _path_of(self._edge.database.path, diff.key), diff.span)
+            named += [diff._replace(first=part.first, last=part.last) for part in verdict.removed]
+            self._add_losses(outcome, LossCause.DELETE_UNCLEAR, [(diff.key, part) for part in verdict.unclear])
+            self._add_losses(outcome, LossCause.DELETE_OF_ONLY_COPY, [(diff.key, part) for part in verdict.only_copy])
+        return named
 
     def _deleted_points(self, pieces: Sequence[Piece], outcome: Outcome) -> Iterator[list[Difference]]:
         """Yields the points that only the centre has because of a DELETE. Lists those of which that is not known."""
@@ -292,6 +330,10 @@ class Copier:
                 times = rows.times[low:high]
                 named[diff.name][low:high] |= (diff.first <= times) & (times <= diff.last)
         return {key: mask & named[key[0]] for key, mask in cells.items()}
+
+
+def _path_of(database: str, key: SeriesKey) -> str:
+    return series_path(database + key[0], key[1])
 
 
 def _narrower_keys(rows: DeviceRows) -> set[ColumnKey]:

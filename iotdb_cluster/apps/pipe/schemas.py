@@ -10,7 +10,7 @@ from iotdb_cluster.apps.pipe.gaps import Gaps
 from iotdb_cluster.apps.pipe.schema_differences import Measurements, device_differences, left_out_series
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.types.pipes import PipeSchema
+from iotdb_cluster.types.pipes import PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
@@ -53,6 +53,11 @@ class SchemaCopy:
 
     def is_carried(self, device: str, name: str) -> bool:
         return any((name, data_type) in self.carried.get(device, ()) for data_type in DataType)
+
+    def series_at_centre(self) -> list[SeriesKey]:
+        """As of the last `refresh`."""
+        devices = {} if self._at_centre is None else self._at_centre.devices
+        return [(device, series.name) for device, measurements in devices.items() for series in measurements]
 
     def forget(self) -> None:
         """Make the next `refresh` look at both sides."""

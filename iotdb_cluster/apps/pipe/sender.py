@@ -244,6 +244,7 @@ class PipeSender:
             self._has_taken = True
         self._schemas.refresh(self._copier.fencing_token)
         self._name_left_out()
+        self._narrow_dropped_series()
         is_done = self._work_until(ends_at_s)
         self._note_working()
         if self._lease.finished:
@@ -256,6 +257,14 @@ class PipeSender:
             self._timer.sleep(min(left_s, STEP_S))
             self._keep_alive()
         return True
+
+    def _narrow_dropped_series(self) -> None:
+        """It is entered before any row is sent, because the rows of a new series may belong to a later drop."""
+        if self._options.carries_deletes and (
+            free := self._copier.times_without_dropped_series(self.pipe.deletes or ())
+        ):
+            self._lease.finished.without_surplus += free
+            self._lease.advance()
 
     def _work_until(self, ends_at_s: float) -> bool:
         """True if nothing is left. Each round also does some of the backlog, however many fresh changes there are."""
@@ -298,7 +307,7 @@ class PipeSender:
         if task.work is Work.DELETE:
             if not self._options.carries_deletes:
                 return self._copier.list_deletes(task.spans)
-            return self._copier.carry_deletes(task.spans, self.pipe.link)
+            return self._copier.carry_deletes(task.spans, self.pipe.link, self.pipe.deletes)
         before = self.counts.points
         outcome = self._copier.check(task.spans, self.pipe.link)
         if task.work is Work.SWEEP and self._sweep is not None:

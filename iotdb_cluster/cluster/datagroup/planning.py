@@ -38,6 +38,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import Slot
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
     BlockListPlan,
     BlockPlan,
@@ -50,6 +51,7 @@ from iotdb_cluster.types.plans import (
     DeleteTimeseriesPlan,
     ExpirePlan,
     InsertPlan,
+    NamedSeries,
     Plan,
     PlanKind,
     SetStorageGroupPlan,
@@ -71,6 +73,8 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.BATCHINSERT: paths.check_device,
     PlanKind.DELETE: paths.check_pattern,
     PlanKind.DELETE_BETWEEN: paths.check_pattern,
+    PlanKind.DELETE_NAMED: paths.check_pattern,
+    PlanKind.DELETE_NAMED_TIMESERIES: paths.check_pattern,
     PlanKind.SET_STORAGE_GROUP: paths.check_database,
     PlanKind.CREATE_TIMESERIES: paths.check_series,
     PlanKind.CREATE_SERIES: paths.check_database,
@@ -162,6 +166,8 @@ class Prepared:
         kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
         if type(plan) is WidenPlan or (type(plan) is ExpirePlan and plan.allows_exceptions):
             kind = max(kind, EntryKind.PLAN_7)  # Its sender has seen that format.
+        if isinstance(plan, DeletePlan | DeleteTimeseriesPlan) and plan.named is not None:
+            kind = max(kind, EntryKind.PLAN_9)
         self.payloads.append(Payload(kind, body))
         self.plans.append(routed(self.slots, self.generations, plan))
         return len(self.payloads) - 1
@@ -240,6 +246,9 @@ class Planner:
                     prepared.results.append(self._add_tablet(plan, prepared))
                     continue
                 self._add_requirements(plan, prepared)
+                if isinstance(plan, DeletePlan | DeleteTimeseriesPlan):
+                    prepared.results.append(prepared.add(_with_named_series(plan, plan_kind)))
+                    continue
                 prepared.results.append(prepared.add(plan, data))
             except RequestError as refusal:
                 prepared.results.append(refusal)
@@ -409,6 +418,16 @@ class Planner:
     def _is_named(self, database: str, prepared: Prepared) -> bool:
         """True if the current plan names the generation that a database has in the meta log."""
         return named([self.generation_of(database)]) == prepared.generations
+
+
+def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) -> Plan:
+    """Only a delete with `named` is recorded as exact. So from format 9 on, those of the 2020 interface get it, too."""
+    if plan.named is not None:
+        Pattern.of_statement(plan.named.pattern)
+        return plan
+    if not supports(PLAN_FORMATS[plan_kind], Feature.EXACT_DELETES):
+        return plan
+    return replace(plan, named=NamedSeries(plan.path, matches_below=True, by_alias=False))
 
 
 def _needs_room(plan: Plan) -> bool:

@@ -48,6 +48,7 @@ QUERY_UPKEEP_SECTION = "continuous query upkeep"
 EXPIRY_PAUSES_SECTION = "expiry pauses"
 DEFERRED_WINDOWS_SECTION = "deferred windows"
 WAITING_RESULTS_SECTION = "waiting results"
+INCOMPLETE_RANGES_SECTION = "incomplete ranges"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 UNKNOWN_DATABASES_SECTION = "unknown databases"
@@ -57,6 +58,7 @@ ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
 PIPE_NOTES_SECTION = "pipe notes"
 LOST_FILES_SECTION = "lost files"
+NAMED_DELETES_SECTION = "named deletes"
 TIME_BASE_SECTION = "time base"
 
 _POSITION = struct.Struct(">qq")
@@ -101,12 +103,14 @@ def encode_state(state: MetaState) -> bytes:
         EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
         DEFERRED_WINDOWS_SECTION: state.continuous_queries.encode_deferrals(),
         WAITING_RESULTS_SECTION: state.continuous_queries.encode_waiting(),
+        INCOMPLETE_RANGES_SECTION: state.continuous_queries.encode_incomplete(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
         PIPE_NOTES_SECTION: state.pipes.encode_notes(),
         LOST_FILES_SECTION: bool(state.pipes.known_losses) and state.pipes.encode_known_losses(),
+        NAMED_DELETES_SECTION: state.pipes.encode_deletes(),
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
@@ -165,6 +169,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_deferrals, name, data))
     if name == WAITING_RESULTS_SECTION:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_waiting, name, data))
+    if name == INCOMPLETE_RANGES_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_incomplete_section, name, data))
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)
@@ -186,6 +192,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, pipes=read_all(Pipes.read, name, data))
     if name == PIPE_NOTES_SECTION:
         return replace(state, pipes=read_all(state.pipes.with_notes, name, data))
+    if name == NAMED_DELETES_SECTION:
+        return replace(state, pipes=read_all(state.pipes.with_deletes, name, data))
     if name == LOST_FILES_SECTION:
         return replace(state, pipes=read_all(state.pipes.with_known_losses, name, data))
     if name == UNKNOWN_DATABASES_SECTION:

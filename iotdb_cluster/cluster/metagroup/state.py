@@ -39,12 +39,20 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryStep,
     ContinuousQueryTakenOver,
     ExpiryAllowed,
+    IncompleteRangesChanged,
     LossesCleared,
     PointsChanged,
     RulesAdded,
     ZoneRulesAdopted,
 )
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
+    PipeAccepted,
+    PipeOpened,
+    PipeStep,
+    SourceDamaged,
+    feature_of_step,
+)
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.entries import (
     DatabasePlan,
@@ -86,6 +94,7 @@ from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FIRST_RELEASES, FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, DatabaseChanged, Generation, Named, PurgeUnfinished, named
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
@@ -248,6 +257,13 @@ class MetaState:
         is_of_query = any(query.watches(database) for query in self.continuous_queries.queries)
         return is_of_query or bool(self.pipes.readers_of(database))
 
+    def knows_loss(self, database: str, loss: FileLoss) -> bool:
+        """False while pipes or continuous queries have yet to hear of a lost file, by a `SourceDamaged` entry."""
+        if (database, loss.id) not in self.pipes.known_losses:
+            return False
+        has_ranges = supports(self.format, Feature.INCOMPLETE_RANGES)
+        return not has_ranges or self.continuous_queries.has_record(database, loss.id)
+
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
         """The group of some devices of a database, whether it is spread or not."""
         assert self.table is not None, "only a bootstrapped cluster has databases"
@@ -380,7 +396,8 @@ class MetaState:
             case PointsChanged():
                 notes_late = supports(self.format, Feature.QUERY_UPKEEP)
                 after = self.continuous_queries.after_changes(change, notes_late=notes_late)
-                return replace(self, continuous_queries=after, pipes=self.pipes.after_changes(change))
+                pipes = self.pipes.after_changes(change, names_deletes=supports(self.format, Feature.EXACT_DELETES))
+                return replace(self, continuous_queries=after, pipes=pipes)
             case ContinuousQueryDropped():
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ContinuousQueryAdvanced():
@@ -396,9 +413,25 @@ class MetaState:
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ExpiryAllowed():
                 return self._after_expiry(change)
+            case IncompleteRangesChanged(ranges):
+                return self._after_ranges(ranges)
             case ZoneRulesAdopted():
                 self.require(Feature.RECORDED_ZONES)
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
+
+    def _after_ranges(self, change: RangesChanged) -> "MetaState":
+        self.require(Feature.INCOMPLETE_RANGES)
+        if self.claimed_database_of(change.database) != change.database:
+            raise MetadataRefused(f"{change.database} is not a database")
+        queries = self.continuous_queries
+        pipes = self.pipes
+        for record in change.added:
+            if not queries.has_record(record.database, record.id):
+                queries = queries.with_incomplete(record)
+                pipes = pipes.with_incomplete(record)
+        if change.refilled:
+            queries = queries.after_refill(change)
+        return replace(self, continuous_queries=queries, pipes=pipes)
 
     def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
         self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
@@ -415,7 +448,11 @@ class MetaState:
             database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
             if database not in self.databases:
                 raise ChangeRunning(f"the database {database} was dropped meanwhile")
-        return self._with_pipes(self.pipes.after(step, keeps_notes=supports(self.format, Feature.PIPE_NOTES)))
+        after = self._with_pipes(self.pipes.after(step, keeps_notes=supports(self.format, Feature.PIPE_NOTES)))
+        if isinstance(step, SourceDamaged) and supports(self.format, Feature.INCOMPLETE_RANGES):
+            record = IncompleteRecord.of_loss(step.database, step.loss)
+            return replace(after, continuous_queries=self.continuous_queries.with_incomplete(record))
+        return after
 
     def _with_pipes(self, pipes: Pipes) -> "MetaState":
         """A pipe that is gone takes the jobs of its senders with it. Otherwise these would be missed for ever."""

@@ -1,8 +1,24 @@
 """The bytes of time ranges and backlogs, for continuous queries and pipes."""
 
+from dataclasses import dataclass
+from typing import Annotated
+
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
+
+
+@dataclass(frozen=True)
+class SpanRecord:
+    """A span within a record with tagged fields."""
+
+    first: Annotated[int, 1]
+    last: Annotated[int, 2]
+    deleted: Annotated[str, 3] = ""
+
+    @property
+    def span(self) -> Span:
+        return Span(self.first, self.last, self.deleted)
 
 
 def encode_spans(spans: tuple[Span, ...]) -> bytes:

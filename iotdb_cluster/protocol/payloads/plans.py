@@ -22,6 +22,7 @@ from iotdb_cluster.types.plans import (
     DeleteTimeseriesPlan,
     ExpirePlan,
     InsertPlan,
+    NamedSeries,
     Plan,
     PlanKind,
     SetStorageGroupPlan,
@@ -53,6 +54,8 @@ def encode_plan(plan: Plan) -> bytes:
             return encode_block_list(plan.database, plan.blocks)
         case CreateSeriesPlan():
             return _encode_create_series(plan)
+        case DeletePlan(last, path, first, NamedSeries() as named):
+            return _kind(PlanKind.DELETE_NAMED) + text(path) + i64(first) + i64(last) + _encode_named(named)
         case DeletePlan():
             if plan.first == LEAST_TIME:
                 return _kind(PlanKind.DELETE) + i64(plan.time) + text(plan.path)
@@ -66,6 +69,8 @@ def encode_plan(plan: Plan) -> bytes:
             return _kind(PlanKind.CHANGE_PROPERTIES) + text(plan.path) + _props(plan.before) + _props(plan.after)
         case WidenPlan():
             return _kind(PlanKind.WIDEN) + text(plan.path) + bytes((plan.data_type, plan.step)) + text(plan.token)
+        case DeleteTimeseriesPlan(path, NamedSeries() as named):
+            return _kind(PlanKind.DELETE_NAMED_TIMESERIES) + text(path) + _encode_named(named)
         case DeleteTimeseriesPlan():
             return _kind(PlanKind.DELETE_TIMESERIES) + text(plan.path)
         case DeleteStorageGroupPlan():
@@ -193,6 +198,14 @@ def _read_delete_between(reader: PayloadReader) -> DeletePlan:
     return DeletePlan(last, path, first)
 
 
+def _encode_named(named: NamedSeries) -> bytes:
+    return text(named.pattern) + bytes((named.matches_below, named.by_alias))
+
+
+def _read_named(reader: PayloadReader) -> NamedSeries:
+    return NamedSeries(reader.text(), reader.boolean(), reader.boolean())
+
+
 def _read_tablet(reader: PayloadReader) -> TabletPlan:
     (device,) = reader.texts(1)
     measurements = reader.texts(reader.count(4))
@@ -293,6 +306,8 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.CREATE_SERIES: _read_create_series,
     PlanKind.COPY_SERIES: lambda reader: replace(_read_create_series(reader), is_copy=True),
     PlanKind.DELETE_BETWEEN: _read_delete_between,
+    PlanKind.DELETE_NAMED: lambda reader: replace(_read_delete_between(reader), named=_read_named(reader)),
+    PlanKind.DELETE_NAMED_TIMESERIES: lambda reader: DeleteTimeseriesPlan(reader.text(), _read_named(reader)),
     PlanKind.CHANGE_PROPERTIES: lambda reader: ChangePropertiesPlan(
         reader.text(), _read_props(reader), _read_props(reader)
     ),

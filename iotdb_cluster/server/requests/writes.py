@@ -26,12 +26,13 @@ from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.patterns import ANY_NODES, Pattern
 from iotdb_cluster.types.plans import (
     CreateSeriesPlan,
     DeletePlan,
     DeleteTimeseriesPlan,
     InsertPlan,
+    NamedSeries,
     PlanKind,
     start_recording_plan,
 )
@@ -40,12 +41,16 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 _Delete = DeletePlan | DeleteTimeseriesPlan
 
+Target = str | NamedSeries
+"""What a delete is for: a pattern of the 2020 interface, or from format 9 on the pattern of a statement."""
+
 Series = Container[str]
 """The patterns that mean one series each. In a spread database, other devices may lie below such a path."""
 
 _INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
 _SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
 _PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
+_NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIES})
 
 
 class Writes:
@@ -86,6 +91,8 @@ class Writes:
             await self._delete([cast(_Delete, decode_plan(plan))], deadline)
         elif kind == PlanKind.WIDEN:
             raise Unsupported("a plan WIDEN skips the check of the stored points: use ALTER TIMESERIES")
+        elif kind in _NAMED_KINDS:
+            raise Unsupported(f"only a statement makes a plan {PlanKind(kind).name}: use DELETE")
         elif kind in _SERIES_KINDS:
             may_create = kind == PlanKind.CREATE_TIMESERIES and self._context.settings.enable_auto_create_schema
             await self._router.to_device(paths.split_series(path)[0], plan, deadline, may_create=may_create)
@@ -114,17 +121,18 @@ class Writes:
     # -- deletes -----------------------------------------------------------------------------------------------------
 
     async def delete_points(
-        self, patterns: Sequence[str], last: int, deadline: Deadline, *, first: int = LEAST_TIME, series: Series = ()
+        self, patterns: Sequence[Target], last: int, deadline: Deadline, *, first: int = LEAST_TIME, series: Series = ()
     ) -> None:
         """Delete the points that the patterns match, with times from `first` to `last`, both included.
 
         A pattern without a match is ignored beside others that have one. Raises `PathNotFound` when none has.
         """
-        await self._delete([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline, series)
+        plans = [DeletePlan(last, path, first, named) for path, named in _checked(patterns)]
+        await self._delete(plans, deadline, series)
 
-    async def delete_series(self, patterns: Sequence[str], deadline: Deadline, series: Series = ()) -> None:
+    async def delete_series(self, patterns: Sequence[Target], deadline: Deadline, series: Series = ()) -> None:
         """Delete the series that the patterns match, with their points; as `delete_points`."""
-        await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline, series)
+        await self._delete([DeleteTimeseriesPlan(path, named) for path, named in _checked(patterns)], deadline, series)
 
     async def _delete(self, plans: Sequence[_Delete], deadline: Deadline, series: Series = ()) -> None:
         """Bring plans over patterns to every group with a database that can hold a match."""
@@ -163,18 +171,29 @@ def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequen
     return InsertPlan(time, device, paths.stored_nodes(measurements), tuple(values))
 
 
-def _checked(patterns: Sequence[str]) -> Sequence[str]:
-    for pattern in patterns:
-        paths.check_pattern(pattern)
-    if not patterns:
+def _checked(targets: Sequence[Target]) -> Sequence[tuple[str, NamedSeries | None]]:
+    """The path and the named series of the plan for each target."""
+    found = [(target, None) if isinstance(target, str) else (_path_for(target), target) for target in targets]
+    for path, _ in found:
+        paths.check_pattern(path)
+    if not found:
         raise PathNotFound("no path was given")
-    return patterns
+    return found
+
+
+def _path_for(named: NamedSeries) -> str:
+    """A pattern of the 2020 interface that matches all named series, even if the last node is an alias."""
+    pattern = Pattern.of_statement(named.pattern)
+    if ANY_NODES in pattern.nodes:
+        return pattern.wide
+    return paths.series_path(paths.split_series(pattern.wide)[0], paths.WILDCARD)
 
 
 def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[RegionPlan]:
     """A delete for each database that can hold a match, so that each data group can repeat its own part."""
     pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
-    device = paths.split_series(plan.path)[0] if plan.path in series else None
+    meant = plan.path if plan.named is None else plan.named.pattern
+    device = paths.split_series(meant)[0] if meant in series else None
     for each in state.databases:
         if pattern.may_match_below(own := paths.nodes_of(each)):
             narrow = replace(plan, path=".".join((each, *nodes[len(own) :])))

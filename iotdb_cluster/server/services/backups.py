@@ -19,7 +19,9 @@ from iotdb_cluster.cluster.metagroup.backups import (
     encode_step,
 )
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+    RANGES_CHANGED,
     RULES_ADDED,
+    IncompleteRangesChanged,
     RulesAdded,
     read_continuous_query_step,
 )
@@ -36,7 +38,9 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.protocol.payloads.plans import decode_plan, target_of
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.server.requests.series_copies import create_copies, send_by_region
 from iotdb_cluster.server.requests.sessions import Session
@@ -47,6 +51,8 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
 from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
+
+_Step = BackupStep | RulesAdded | IncompleteRangesChanged
 
 
 class FilesUnavailable(NoLeader):
@@ -142,12 +148,11 @@ class BackupService:
 
     async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""
-        is_rules = body.startswith(RULES_ADDED)
-        step = (
-            cast(RulesAdded, read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body))
-            if is_rules
-            else decode_step(body)
-        )
+        step: _Step
+        if body.startswith((RULES_ADDED, RANGES_CHANGED)):
+            step = cast(_Step, read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body))
+        else:
+            step = decode_step(body)
         action, path = type(step).__name__, getattr(step, "path", "")
         with audited(action, path, session.user, session.login.address, _names_in(step)):
             deadline = self._admitted(session, restores=not isinstance(step, BackupMade))
@@ -156,12 +161,19 @@ class BackupService:
                 Permissions(self._node, session).require_current_password()
             await self._enter(step, limit, deadline)
 
-    async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
+    async def _enter(self, step: _Step, limit: int | None, deadline: Deadline) -> None:
         state = self._node.cluster.ready_state()
         if not supports(state.format, Feature.BACKUP_ENTRIES):
             if isinstance(step, BackupMade):
                 return  # a backup works during an upgrade, but its age cannot be recorded yet
             raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
+        if isinstance(step, IncompleteRangesChanged):
+            state.require(Feature.INCOMPLETE_RANGES)
+            if step.change.refilled:
+                context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
+                await record_lost_files(self._node, context, [step.change.database])
+            await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+            return
         if isinstance(step, RulesAdded):
             if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
                 state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
@@ -232,7 +244,7 @@ class BackupService:
             return await create_copies(self._node, database, creations, deadline)
 
 
-def _names_in(step: BackupStep | RulesAdded) -> list[str]:
+def _names_in(step: _Step) -> list[str]:
     """For the audit log: the users, roles, continuous queries and TTL rules that a step adds if they are missing."""
     if isinstance(step, AccountsRestored):
         return [account.name for account in (*step.accounts.users, *step.accounts.roles)]

@@ -38,6 +38,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
 from iotdb_cluster.storage.timeseries.pins import Pins
 from iotdb_cluster.storage.timeseries.read.database import Database, DatabaseView, SeriesView
 from iotdb_cluster.storage.timeseries.schema.file import SchemaJournal
+from iotdb_cluster.storage.timeseries.schema.named_series import stored_patterns
 from iotdb_cluster.storage.timeseries.schema.shapes import (
     CheckedCells,
     Refusal,
@@ -50,7 +51,7 @@ from iotdb_cluster.storage.timeseries.schema.templates import Measurements
 from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import Span, SpanKind
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -68,6 +69,7 @@ from iotdb_cluster.types.plans import (
     DeleteTimeseriesPlan,
     ExpirePlan,
     InsertPlan,
+    NamedSeries,
     Plan,
     SetStorageGroupPlan,
     SetTtlPlan,
@@ -134,6 +136,8 @@ class StoreState:
             case TabletPlan():
                 # Only logs of earlier releases have tablets. They have no gaps, so a wrong type refuses all rows.
                 self._insert_block(BlockPlan(self._device(plan).database, block_of_tablet(plan)))
+            case DeletePlan(named=NamedSeries() as named) | DeleteTimeseriesPlan(named=NamedSeries() as named):
+                self._delete_named(plan, named, buckets)
             case DeletePlan():
                 for owner in self._delete(plan, buckets):
                     owner.changes = owner.changes.after_change(Span(plan.first, plan.time, plan.path))
@@ -486,6 +490,24 @@ class StoreState:
         pattern = Pattern.parse(plan.path)
         with self.lock:
             return self._delete_points(pattern, plan.first, plan.time, buckets, done_until=done_until)
+
+    def _delete_named(
+        self, plan: DeletePlan | DeleteTimeseriesPlan, named: NamedSeries, buckets: Buckets | None
+    ) -> None:
+        """Delete what a statement has named, and record just that for continuous queries and pipes."""
+        wide = Pattern.parse(plan.path)
+        for owner in [database for path, database in self.databases.items() if wide.may_match_below(nodes_of(path))]:
+            targets, exact = stored_patterns(self.schema, owner.path, named, buckets)
+            if isinstance(plan, DeletePlan):
+                spans = [Span.of(SpanKind.EXACT_DELETE, pattern, plan.first, plan.time) for pattern in exact]
+                for path, own_buckets in targets:
+                    self._delete(DeletePlan(plan.time, path, plan.first), own_buckets)
+                self.deletes += len(targets)
+            else:
+                spans = [Span.of(SpanKind.DROPPED_SERIES, pattern) for pattern in exact]
+                for path, own_buckets in targets:
+                    self.delete_series(path, own_buckets)
+            owner.changes = owner.changes.after_change(*spans)
 
     def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
         """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""

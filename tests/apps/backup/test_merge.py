@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from iotdb_cluster.apps.backup import merges, saved_rows
+from iotdb_cluster.apps.backup import missing_points, saved_rows
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import ClusterCalls
 from iotdb_cluster.client.connections.logins import Account
@@ -214,15 +214,15 @@ def test_a_merge_into_a_longer_history_lets_corrections_reach_its_results(server
         wait_for(lambda: [(start, 7), (start + HOUR, 4)] == server.sql(SUMS), "the corrected sum")
 
 
-@pytest.mark.parametrize("rules_max_count", [0, 1])
+@pytest.mark.parametrize("patterns_max", [1, 2])
 def test_the_history_of_another_device_does_not_cost_the_result_of_a_cut_window(
-    server, dest, merge, monkeypatch, rules_max_count
+    server, dest, merge, monkeypatch, patterns_max
 ):
-    monkeypatch.setattr(merges, "DEVICE_RULES_MAX_COUNT", rules_max_count)
+    monkeypatch.setattr(missing_points, "PATTERNS_MAX", patterns_max)
     query = "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.${2}(v) FROM root.raw.* GROUP BY(1h) ALIGN BY DEVICE END"
     other_sums = "SELECT v FROM root.sums.other"
     with quick_queries():
-        server.sql("CREATE TIMESERIES root.raw.other.v DOUBLE")
+        server.sql("CREATE TIMESERIES root.raw.other.v DOUBLE", "CREATE TIMESERIES root.raw.third.v DOUBLE")
         start = save_a_cut_window(server, dest, query)
         server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 1), ({start + HOUR}, 4)")
         merge("--database", "root.raw")
@@ -233,8 +233,38 @@ def test_the_history_of_another_device_does_not_cost_the_result_of_a_cut_window(
         server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 5), ({start + HOUR}, 6)")
         wait_for(lambda: (start + HOUR, 6) in server.sql(other_sums), "the query has run again")
     assert [(start, 3)] == server.sql(SUMS)
-    # If one rule must cover both devices, the window of the other one counts as cut, too.
-    assert [(start, 5 if rules_max_count else 1), (start + HOUR, 6)] == server.sql(other_sums)
+    # If one pattern must cover the two devices without history, the window of the other one counts as cut, too.
+    assert [(start, 5 if patterns_max == 2 else 1), (start + HOUR, 6)] == server.sql(other_sums)
+
+
+@pytest.mark.parametrize(
+    ("name", "offset"),
+    [
+        ("v", HOUR // 3),
+        ("w", 0),
+    ],
+    ids=["history begins within the window", "series is new to the device"],
+)
+def test_a_history_that_does_not_cover_a_merged_result_does_not_replace_it(server, dest, merge, name, offset):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        server.sql(f"INSERT INTO root.raw.d(time, {name}) VALUES ({start + offset}, 8), ({start + HOUR}, 4)")
+        merge("--database", "root.raw")
+        merge("--database", "root.sums")
+        server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start + HOUR}, 4)", SUM_QUERY)
+        wait_for(lambda: (start + HOUR, 4) in server.sql(SUMS), "the query has run")
+    assert [(start, 3), (start + HOUR, 4)] == server.sql(SUMS)
+
+
+def test_a_running_query_leaves_a_cut_window_to_its_merged_result(server, dest, merge):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        server.sql("INSERT INTO root.raw.d(time, v) VALUES (0, 8)", SUM_QUERY)
+        merge("--database", "root.raw")
+        server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start + HOUR}, 4)")
+        wait_for(lambda: (start + HOUR, 4) in server.sql(SUMS), "the query has run")
+        merge("--database", "root.sums")
+    assert [(0, 8), (start, 3), (start + HOUR, 4)] == server.sql(SUMS)
 
 
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):

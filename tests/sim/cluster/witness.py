@@ -141,6 +141,8 @@ class Witness:
             return
         if isinstance(plan, DeletePlan):
             pattern = Pattern.parse(plan.path)
+            if plan.named is not None:
+                pattern = Pattern.of_statement(plan.named.pattern, matches_below=plan.named.matches_below)
             gone = [key for key in self.content if plan.first <= key[1] <= plan.time and pattern.matches(key[0])]
             for series, time in gone:
                 is_named = self._names_generations(generations, [series])

@@ -27,8 +27,9 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     PointsChanged,
     RunNotes,
 )
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults, joined_waiting
-from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
@@ -165,12 +166,21 @@ class ContinuousQueryController:
             if changes.has_reported(due_end - 1):
                 return
             if changes.backlog.taken:
+                await self._report_lost_files(member, path)
                 report = continuous_query_plan(PointsChanged(path, changes.backlog.taken))
                 await self._group_client.one(META_GROUP, report, deadline())
             take = encode_plan(TakeChangesPlan(path, changes.backlog.round))
             meant = in_slots(member.slots.states.served(path), of_generations(state.named_generation(path), take))
             if await member.execute([meant], deadline()) != [None]:
                 return  # The database moves, or was dropped.
+
+    async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
+        """They come before the changes, because a DELETE mends only those incomplete ranges that are recorded."""
+        for loss in member.store.losses_of(path):
+            state = self._cluster.state
+            if supports(state.format, Feature.INCOMPLETE_RANGES) and not state.knows_loss(path, loss):
+                report = plan_of(pipe_payload(SourceDamaged(path, loss)))
+                await self._group_client.one(META_GROUP, report, self._context.write_deadline())
 
     async def _advance(self, query: ContinuousQuery) -> bool:
         """Compute the oldest windows of the backlog, or take the waiting changes. True after progress."""

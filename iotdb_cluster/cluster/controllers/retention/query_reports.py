@@ -14,6 +14,9 @@ _CAUSES = {
     LossCause.EXPIRED_UNREAD: "points of {} expired before they were read",
     LossCause.PARTLY_EXPIRED: "{} had points that changed, or were first read, after a part of their window expired",
     LossCause.LEFT_OUT: "the query has left out {}",
+    LossCause.POINTS_MISSING: (
+        "{} had points that changed in a window that lacks others, since a file was lost or a backup was merged"
+    ),
     LossCause.GAP_TOO_LONG: "a rise of {} is left out, because the gap before it is too long",
     LossCause.READING_EXPIRED: "a rise of {} is unknown, because a reading next to it has expired",
     LossCause.RESTART_ASSUMED: "notice: increase has assumed a restart of {}",

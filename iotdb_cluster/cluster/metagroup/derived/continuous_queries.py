@@ -1,6 +1,6 @@
 """The continuous queries in the state of the meta group, and how CONTINUOUS_QUERY entries change them."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import groupby
@@ -27,12 +27,18 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RulesAdded,
     ZoneRulesAdopted,
 )
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
+    IncompleteRecord,
+    RangesChanged,
+    SeriesTimes,
+    with_record,
+)
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
-from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, within
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -59,7 +65,7 @@ class PlanOutdated(ChangeRunning):
 
 @dataclass(frozen=True, slots=True)
 class ContinuousQueries:
-    """An immutable value. All tuples are sorted."""
+    """An immutable value. All tuples but `incomplete` are sorted."""
 
     queries: tuple[ContinuousQuery, ...] = ()
     expired: PathTimes = ()
@@ -70,6 +76,8 @@ class ContinuousQueries:
     guarded: tuple[GuardedExpiry, ...] = ()
     losses: tuple[Loss, ...] = ()
     """They outlive their query, until somebody clears them. Mere notices end with their query."""
+    incomplete: tuple[IncompleteRecord, ...] = ()
+    """In the order of their entries. Like `expired`, they also concern the queries that are created later."""
 
     # -- questions ---------------------------------------------------------------------------------------------------
 
@@ -106,6 +114,9 @@ class ContinuousQueries:
 
     def guard_of(self, database: str) -> GuardedExpiry | None:
         return next((guard for guard in self.guarded if guard.database == database), None)
+
+    def has_record(self, database: str, record_id: bytes) -> bool:
+        return any((record.database, record.id) == (database, record_id) for record in self.incomplete)
 
     def results_expired_until(self, query: ContinuousQuery) -> int:
         """The latest time up to which expiry may have deleted results of a query."""
@@ -166,19 +177,68 @@ class ContinuousQueries:
                 assert_never(step)
 
     def after_changes(self, step: PointsChanged, *, notes_late: bool) -> "ContinuousQueries":
+        of_points = [span for span in step.spans if span.kind is not SpanKind.DROPPED_SERIES]
         changed: list[ContinuousQuery] = []
         for query in self.queries:
             if not query.watches(step.database):
                 continue
             is_source = query.reads_from(step.database)
-            spans = [query.affected_by(span, is_source=is_source) for span in step.spans]
+            spans = [query.affected_by(span, is_source=is_source) for span in of_points]
             upkeep = query.upkeep
             if notes_late and is_source:
                 # A database reports all times when it begins to record, whether it has points there or not.
                 written = [span for span in spans if not span.deleted and span != ALL_TIMES]
                 upkeep = upkeep._replace(late=upkeep.late.with_changes(written))
             changed.append(query._replace(backlog=query.backlog.with_changes(spans), upkeep=upkeep))
-        return self._with(changed)
+        deleted = [
+            SeriesTimes(span.pattern.path, span.first, span.last)
+            for span in step.spans
+            if span.kind is SpanKind.EXACT_DELETE
+        ]
+        return self._with(changed)._with_mended(step.database, deleted, lambda record: True)
+
+    def with_incomplete(self, record: IncompleteRecord) -> "ContinuousQueries":
+        """Freeze the results of some ranges. That also holds for reopened ones, whose points may be gone now."""
+        if self.has_record(record.database, record.id):
+            return self
+        changed: list[ContinuousQuery] = []
+        for query in self.readers_of(record.database):
+            reached = [query.affected_by(one.span, is_source=True) for one in record.ranges]
+            # A reopened range has whole windows, and the entry knows no schedule. So none is cut in two.
+            reopened = tuple(one for one in query.upkeep.reopened if not within(reached, Span(one.first, one.last)))
+            changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
+        return replace(self._with(changed), incomplete=with_record(self.incomplete, record))
+
+    def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
+        """Compute the refilled times again. The runs list those losses again that are still true."""
+        after = self._with_mended(
+            change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
+        )
+        mended = [new for old, new in zip(self.incomplete, after.incomplete, strict=True) if new is not old]
+        lost = [one.span for record in mended for one in record.ranges]
+        spans = [span for one in change.refilled for span in within(lost, one.span)]
+        names = {query.name for query in self.readers_of(change.database)}
+        withdrawn = [
+            loss
+            for loss in self.losses
+            if loss.owner in names
+            and loss.cause is LossCause.POINTS_MISSING
+            and within(spans, Span(loss.first, loss.last))
+        ]
+        spans += [Span(loss.first, loss.last) for loss in withdrawn]
+        after = replace(after, losses=tuple(loss for loss in self.losses if loss not in withdrawn))
+        return after.after_changes(PointsChanged(change.database, tuple(spans)), notes_late=True)
+
+    def _with_mended(
+        self, database: str, mended: Sequence[SeriesTimes], may_mend: Callable[[IncompleteRecord], bool]
+    ) -> "ContinuousQueries":
+        if not (mended and self.incomplete):
+            return self
+        records = [
+            record.after_mending(mended) if record.database == database and may_mend(record) else record
+            for record in self.incomplete
+        ]
+        return replace(self, incomplete=tuple(records))
 
     def _after_rules(self, step: RulesAdded) -> "ContinuousQueries":
         after = self._with_expired(step.expired)
@@ -274,11 +334,13 @@ class ContinuousQueries:
         return replace(self, guarded=tuple(guarded))
 
     def without(self, database: str) -> "ContinuousQueries":
-        """Forget a dropped database. How far it had expired stays known if a query may have results of it."""
+        """Forget a dropped database. What it had lost stays known if a query may have results of it."""
         after = replace(self, guarded=tuple(guard for guard in self.guarded if guard.database != database))
         if any(query.watches(database) for query in self.queries):
             return after
-        return replace(after, expired=tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
+        expired = tuple(pair for pair in self.expired if not is_prefix(database, pair[0]))
+        incomplete = tuple(record for record in self.incomplete if record.database != database)
+        return replace(after, expired=expired, incomplete=incomplete)
 
     # -- snapshots ---------------------------------------------------------------------------------------------------
 
@@ -332,6 +394,13 @@ class ContinuousQueries:
     def with_waiting(self, reader: PayloadReader) -> "ContinuousQueries":
         by_name = {record.name: record.waiting for record in reader.each(lambda: read_record(WaitingQuery, reader), 1)}
         return self._with(query._replace(waiting=by_name.get(query.name)) for query in self.queries)
+
+    def encode_incomplete(self) -> bytes:
+        """A section of format 9, which follows that of format 5. Empty if there is nothing to store."""
+        return each(self.incomplete, encode_record) if self.incomplete else b""
+
+    def with_incomplete_section(self, reader: PayloadReader) -> "ContinuousQueries":
+        return replace(self, incomplete=reader.each(lambda: read_record(IncompleteRecord, reader), 1))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     encode_rules,
     read_rules,
 )
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RANGES_MAX, RangesChanged
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.errors import MalformedInput
@@ -23,6 +24,7 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i6
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.dates.clock_changes import RecordedRules
+from iotdb_cluster.types.patterns import Pattern
 
 RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
 """The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
@@ -36,6 +38,8 @@ _ADVANCED_WITH_DEFERRAL = b"\x1a"
 """It needs `Feature.DEFERRED_WINDOWS`."""
 _ADVANCED_WITH_WAITING = b"\x1b"
 """It needs `Feature.WAITING_RESULTS`."""
+RANGES_CHANGED = b"\x1c"
+"""It needs `Feature.INCOMPLETE_RANGES`."""
 _ZONE_RULES_ADOPTED = b"\x1f"
 """It needs `Feature.RECORDED_ZONES`."""
 
@@ -267,6 +271,26 @@ class ExpiryAllowed(NamedTuple):
         return step._replace(expiry=expiry, pipe_wait=reader.ordinal(PipeWait, reader.u8()))
 
 
+class IncompleteRangesChanged(NamedTuple):
+    change: RangesChanged
+
+    def encode(self) -> bytes:
+        return RANGES_CHANGED + encode_record(self.change)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "IncompleteRangesChanged":
+        change = read_record(RangesChanged, reader)
+        lists = [change.refilled, *(ranges for record in change.added for ranges in (record.ranges, record.mended))]
+        if any(record.database != change.database or not record.ranges for record in change.added):
+            raise MalformedInput(f"a record without ranges, or of another database than {change.database}")
+        if max(map(len, lists)) > RANGES_MAX:
+            raise MalformedInput(f"more than {RANGES_MAX} incomplete ranges in one record")
+        for ranges in lists:
+            for one in ranges:
+                Pattern.of_statement(one.pattern)
+        return cls(change)
+
+
 ContinuousQueryStep = (
     RulesAdded
     | ContinuousQueryAdded
@@ -277,6 +301,7 @@ ContinuousQueryStep = (
     | ContinuousQueryAdvanced
     | ExpiryAllowed
     | ZoneRulesAdopted
+    | IncompleteRangesChanged
 )
 
 _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
@@ -292,6 +317,7 @@ _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
     _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
     _ADVANCED_WITH_DEFERRAL: ContinuousQueryAdvanced.read_with_deferral,
     _ADVANCED_WITH_WAITING: ContinuousQueryAdvanced.read_with_waiting,
+    RANGES_CHANGED: IncompleteRangesChanged.read,
     _ZONE_RULES_ADOPTED: ZoneRulesAdopted.read,
 }
 

@@ -44,6 +44,10 @@ class LossCause(IntEnum):
     """A DELETE has matched a series that the centre cannot take."""
     SOURCE_DROPPED = 26
     """DROP DATABASE has ended the pipe."""
+    DELETE_UNCLEAR = 27
+    """Too many DELETEs were pending to tell what each named. Like the next one, it needs `Feature.EXACT_DELETES`."""
+    DELETE_OF_ONLY_COPY = 28
+    """The edge had lost points before the DELETE, for example with a series that was deleted and created again."""
     GAP_TOO_LONG = 40
     """`increase` has left out the rise across a gap. Like the next ones, it needs `Feature.METER_QUERIES`."""
     READING_EXPIRED = 41
@@ -56,6 +60,8 @@ class LossCause(IntEnum):
     """A negative total has moved far towards zero, which has counted as a rise. It needs `Feature.NEGATIVE_TOTALS`."""
     OLD_ZONE_RULES = 50
     """The days of a query followed rules of its time zone that were outdated. It needs `Feature.RECORDED_ZONES`."""
+    POINTS_MISSING = 60
+    """Points have changed in windows that lack other points. It needs `Feature.INCOMPLETE_RANGES`."""
 
     @property
     def is_notice(self) -> bool:
@@ -66,6 +72,10 @@ class LossCause(IntEnum):
             LossCause.FIRST_READING,
             LossCause.NO_RESTART_ASSUMED,
         )
+
+    @property
+    def is_of_exact_deletes(self) -> bool:
+        return self in (LossCause.DELETE_UNCLEAR, LossCause.DELETE_OF_ONLY_COPY)
 
     @property
     def is_of_format_6(self) -> bool:

@@ -1,15 +1,17 @@
 """What the meta group knows about one pipe, at the edge and at the centre (docs/internals/pipes.md)."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, read_losses
+from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes, still_needed
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, encode_spans, read_backlog, read_spans
+from iotdb_cluster.protocol.payloads.backlogs import SpanRecord, encode_backlog, encode_spans, read_backlog, read_spans
 from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span, joined
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
@@ -114,6 +116,8 @@ class Pipe(NamedTuple):
     losses: tuple[Loss, ...] = ()
     notes: PipeNotes = PipeNotes()
     """`encode` leaves them out, because its bytes are those of format 6."""
+    deletes: tuple[Span, ...] | None = None
+    """What the pending DELETEs have named, and the dropped series. None until the first of these in format 9."""
 
     @property
     def name(self) -> str:
@@ -142,6 +146,26 @@ class Pipe(NamedTuple):
         if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
             return frozenset(rules)
         return self.held_devices.intersection(rules)
+
+    def with_deletes(self, spans: Sequence[Span]) -> "Pipe":
+        """The DELETEs that were pending before format 9 may have been joined, so they do not count as exact."""
+        if not spans:
+            return self
+        earlier = [span for span in (*self.pending, *self.link.unconfirmed) if span.deleted]
+        return self._replace(deletes=joined([*(earlier if self.deletes is None else self.deletes), *spans]))
+
+    def without_finished_deletes(self) -> "Pipe":
+        if not self.deletes:
+            return self
+        return self._replace(deletes=still_needed(self.deletes, [*self.pending, *self.link.unconfirmed]))
+
+    def deletes_record(self) -> PipeDeletes | None:
+        if self.deletes is None:
+            return None
+        return PipeDeletes(self.name, tuple(SpanRecord(*span) for span in self.deletes))
+
+    def with_deletes_record(self, record: PipeDeletes) -> "Pipe":
+        return self._replace(deletes=tuple(each.span for each in record.spans))
 
     def first_pending_after(self, time: int) -> int:
         """The earliest time after this one that the pipe has yet to look at."""
@@ -272,7 +296,7 @@ class PipeView(NamedTuple):
         if not self.stores_notes:
             return None
         pipe = self.outgoing
-        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(pipe.losses, Loss.encode)
+        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(_losses_in_format_7(pipe), Loss.encode)
         return of_pipe + bytes((self.is_former_target,))
 
     def with_notes(self, reader: PayloadReader) -> "PipeView":
@@ -280,6 +304,21 @@ class PipeView(NamedTuple):
         if pipe is not None:
             pipe = pipe._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
         return self._replace(outgoing=pipe, stores_notes=True, is_former_target=reader.boolean())
+
+    def encode_deletes(self) -> bytes | None:
+        """The part that format 9 adds. Senders of earlier releases ignore it."""
+        record = None if self.outgoing is None else self.outgoing.deletes_record()
+        return None if record is None else encode_record(record)
+
+    def with_deletes(self, reader: PayloadReader) -> "PipeView":
+        record = read_record(PipeDeletes, reader)
+        return self._replace(outgoing=self.outgoing and self.outgoing.with_deletes_record(record))
+
+
+def _losses_in_format_7(pipe: Pipe) -> list[Loss]:
+    """Senders of 0.6.0 and 0.7.0 fail on a cause that they do not know."""
+    known = LossCause.DELETE_NOT_CARRIED
+    return [loss._replace(cause=known) if loss.cause.is_of_exact_deletes else loss for loss in pipe.losses]
 
 
 def _in_format_6(pipe: Pipe) -> Pipe:

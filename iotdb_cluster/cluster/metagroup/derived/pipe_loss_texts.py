@@ -18,6 +18,8 @@ _CAUSES = {
     LossCause.DELETE_AFTER_EXPIRY: "a DELETE of {} was not carried: these times had once expired at the edge",
     LossCause.DELETE_SWITCHED_OFF: "a DELETE of {} was not carried: the sender ran without --deletes",
     LossCause.DELETE_LEFT_OUT: "a DELETE of {} was not carried: the series was left out",
+    LossCause.DELETE_UNCLEAR: "a DELETE of {} may not be carried: too many were pending to tell what they named",
+    LossCause.DELETE_OF_ONLY_COPY: "a DELETE of {} was not carried: the edge may have lost these points before",
     LossCause.SOURCE_DROPPED: "the database {} was dropped, which ended the pipe: new points are not sent",
 }
 

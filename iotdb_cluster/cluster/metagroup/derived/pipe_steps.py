@@ -60,7 +60,7 @@ class PipeAdvanced(NamedTuple):
     checked: tuple[Span, ...] = ()
     """Of its `checks`."""
     without_surplus: tuple[Span, ...] = ()
-    """At these times, the centre has no point that the edge lacks."""
+    """At these times, the centre has no point that the edge lacks. With a pattern, that is about dropped series."""
     losses: tuple[Loss, ...] = ()
     left_out: str = ""
     sweep: Sweep = Sweep()
@@ -164,7 +164,7 @@ class PipeLossesCleared(NamedTuple):
 
 
 class SourceDamaged(NamedTuple):
-    """A database has lost files. The centres of its pipes may have the last copy of their rows."""
+    """A database has lost files. The centres of its pipes, and stored results, may be all that is left of them."""
 
     database: str
     loss: FileLoss
@@ -197,6 +197,8 @@ def read_pipe_step(reader: PayloadReader) -> PipeStep:
 def feature_of_step(step: PipeStep) -> Feature:
     if isinstance(step, SourceDamaged):
         return Feature.LOST_FILES
+    if isinstance(step, PipeAdvanced) and any(loss.cause.is_of_exact_deletes for loss in step.losses):
+        return Feature.EXACT_DELETES
     return Feature.PIPE_NOTES if isinstance(step, PipeAdvanced) and not step.is_of_format_6 else Feature.PIPES
 
 

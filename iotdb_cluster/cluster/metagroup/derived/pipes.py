@@ -7,8 +7,10 @@ from typing import assert_never
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import PathTimes
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
 from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import PipeDeletes
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
     NO_RECORD,
@@ -25,7 +27,8 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
 )
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -80,9 +83,9 @@ class Pipes:
             case PipeOpened():
                 return self._with([self._opened(step)])._without_dropped_source(step.options.name)
             case PipeAdvanced():
-                return self._with([_advanced(self._expecting(step.id), step)])
+                return self._with([_advanced(self._expecting(step.id), step).without_finished_deletes()])
             case PipeLinked():
-                return self._with([_linked(self._expecting(step.id), step)])
+                return self._with([_linked(self._expecting(step.id), step).without_finished_deletes()])
             case PipeAccepted():
                 return self._after_checkpoint(step)
             case PipeDropped(name):
@@ -165,17 +168,25 @@ class Pipes:
 
     # -- other entries -------------------------------------------------------------------------------------------------
 
-    def after_changes(self, step: PointsChanged) -> "Pipes":
+    def after_changes(self, step: PointsChanged, *, names_deletes: bool = False) -> "Pipes":
         """A data group reports all times when it begins to record. That is no proof that any point has changed."""
         unknown = [span for span in step.spans if span == ALL_TIMES]
-        known = [span for span in step.spans if span != ALL_TIMES]
+        dropped = [span for span in step.spans if span.kind is SpanKind.DROPPED_SERIES]
+        known = [span for span in step.spans if span != ALL_TIMES and span.kind is not SpanKind.DROPPED_SERIES]
         changed = []
         for pipe in self.readers_of(step.database):
             carried = [span for span in known if pipe.options.carries_deletes or not span.deleted]
-            changes = pipe.changes.with_changes(carried)
+            if names_deletes:
+                pipe = pipe.with_deletes([*dropped, *(span for span in carried if span.deleted)])
+            changes = pipe.changes.with_changes(span.blurred() for span in carried)
             checks = pipe.checks.with_changes(unknown)
             changed.append(pipe._replace(changes=changes, checks=checks))
         return self._with(changed)
+
+    def with_incomplete(self, record: IncompleteRecord) -> "Pipes":
+        """The centres may have the only copy of the points that a merged backup lacked."""
+        spans = [Span.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
+        return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
         """Record what the expiry costs. Raises `PlanOutdated` if it should cost nothing, but a pipe has new work."""
@@ -230,6 +241,17 @@ class Pipes:
         outgoing = tuple(pipe._replace(notes=of_pipe) for pipe, of_pipe in zip(self.outgoing, notes, strict=True))
         return Pipes(outgoing, self.incoming, read_losses(reader), frozenset(reader.each(reader.text, 4)))
 
+    def encode_deletes(self) -> bytes:
+        """The section of format 9, which follows that of format 6. Empty if there is nothing to store."""
+        records = list(filter(None, map(Pipe.deletes_record, self.outgoing)))
+        return each(records, encode_record) if records else b""
+
+    def with_deletes(self, reader: PayloadReader) -> "Pipes":
+        records = {record.name: record for record in reader.each(lambda: read_record(PipeDeletes, reader), 1)}
+        return self._with(
+            [pipe.with_deletes_record(records[pipe.name]) for pipe in self.outgoing if pipe.name in records]
+        )
+
     def encode_known_losses(self) -> bytes:
         return each(sorted(self.known_losses), lambda key: text(key[0]) + blob(key[1]))
 
@@ -280,6 +302,9 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
         unconfirmed=joined([*pipe.link.unconfirmed, *finished]),
         protected_ranges=joined(subtracted(pipe.link.protected_ranges, step.without_surplus)),
     )
+    if pipe.deletes:
+        freed = [span for span in step.without_surplus if span.kind is SpanKind.DROPPED_SERIES]
+        pipe = pipe._replace(deletes=joined(subtracted(pipe.deletes, freed)))
     # A sender of release 0.5.0 changes only the sentence, which outdates the list.
     notes = pipe.notes if step.left_out == pipe.left_out else pipe.notes._replace(left_out=None)
     pipe = pipe._replace(losses=tuple(loss for loss in pipe.losses if loss not in step.withdrawn))

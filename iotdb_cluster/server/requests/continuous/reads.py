@@ -29,7 +29,7 @@ from iotdb_cluster.types.patterns import ANY_NODES, BELOW
 
 class WindowReader:
     def __init__(self, node: NodeParts, context: QueryContext, statement: CreateContinuousQuery) -> None:
-        self._context = context
+        self.context = context
         self.assumptions = context.assumptions
         self._planner = QueryPlanner(node, context, RULES)
         self._statements = StatementCache()
@@ -38,7 +38,7 @@ class WindowReader:
         self._grouping = statement.query.grouping
 
     async def catalog(self, patterns: Sequence[str]) -> Catalog:
-        self._context.begin_call()
+        self.context.begin_call()
         return await self._planner.catalog.matching(list(dict.fromkeys(patterns)), RULES)
 
     def bind(self, query: Query, catalog: Catalog, windows: range) -> BoundQuery:
@@ -51,16 +51,16 @@ class WindowReader:
         return Binder(query, RULES, self._statements).bind(catalog)
 
     async def pages(self, bound: BoundQuery) -> list[Rows]:
-        self._context.begin_call()
+        self.context.begin_call()
         answer, pages, size_bytes = self._planner.answer(bound), [], 0
         try:
             while len(rows := await answer.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
                 pages.append(rows)
                 size_bytes += rows.size_bytes
-                self._context.track_memory(pages, size_bytes)
-                self._context.begin_call()
+                self.context.track_memory(pages, size_bytes)
+                self.context.begin_call()
         finally:
-            self._context.track_memory(pages, 0)
+            self.context.track_memory(pages, 0)
             answer.close()
         return pages
 
@@ -86,7 +86,7 @@ class WindowReader:
         """
         if self._grouping is None:
             return {path: points.times for path, points in (await self.points(series, windows)).items()}
-        query = _time_with_value(f"{max_gap}{self._context.precision}") if max_gap else _of_all("count")
+        query = _time_with_value(f"{max_gap}{self.context.precision}") if max_gap else _of_all("count")
         counts = await self._read(replace(query, grouping=self._grouping), series, windows)
         return {path: points.times[points.values != 0] for path, points in counts.items()}
 

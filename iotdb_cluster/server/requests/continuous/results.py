@@ -1,7 +1,8 @@
 """Decides for one target which results of a run are written, which stored ones are removed, and which are lost.
 
 A result must never be replaced by one from fewer points. So a stored result is *frozen* once its window has lost
-points by expiry. Later changes in such a window cannot be applied, and are reported as a loss.
+points: by expiry, with a damaged file, or before the backup that it was merged from. Later changes in such a window
+cannot be applied, and are reported as a loss.
 
 With time-weighted aggregates, the points of a window include the earlier one whose value holds in it.
 """
@@ -18,7 +19,6 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.patterns import Pattern
 
 NO_TIMES: Times = np.empty(0, TIME)
 NO_POINTS = Points(NO_TIMES, NO_TIMES)
@@ -39,6 +39,17 @@ class Expiry(NamedTuple):
     """Results up to this time are not written: they have expired, and no other query waits for them."""
 
 
+class Incomplete(NamedTuple):
+    """The windows of a target that lack points for another reason than expiry, as ranges of their starts."""
+
+    windows: Sequence[tuple[int, int]] = ()
+    cut: Sequence[tuple[int, int]] = ()
+    """Those of which a merge brings only the end. They get no first result, which would keep out the merged one."""
+
+
+COMPLETE = Incomplete()
+
+
 @dataclass(frozen=True, slots=True)
 class Target:
     """What a run has read for one target. All times are starts of windows, or of rows without GROUP BY."""
@@ -53,6 +64,7 @@ class Target:
     expiry: Expiry
     cut: int
     """Windows that begin up to this time may have lost points. It is later than the expiry if values hold."""
+    incomplete: Incomplete = COMPLETE
 
 
 class Decision(NamedTuple):
@@ -91,7 +103,7 @@ class ResultRules:
         return _within(times, self._late)
 
     def deletes_of(self, copy: Copy) -> list[Span]:
-        return [span for span in self._deletes if any(map(Pattern.parse(span.deleted).matches, copy.reads))]
+        return [span for span in self._deletes if any(map(span.pattern.matches, copy.reads))]
 
     def first_cut_window(self, expired: int) -> int:
         """The start of the first window that still has some of its time after an expiry."""
@@ -103,9 +115,18 @@ class ResultRules:
         return self._schedule.start_of(window)
 
     def decide(self, target: Target) -> Decision:
+        """Compare the computed results of a target with its stored ones. For hourly sums, that gives:
+
+        | the window | stored | computed | decision |
+        |---|---|---|---|
+        | has all its points | 240 | 241 | 241 is written |
+        | has all its points, and a DELETE has emptied it | 240 | none | 240 is removed |
+        | has lost points, and got a late one | 240 | 1 | 240 is frozen, and the window is listed as lost |
+        | has lost points, and had no result | none | 1 | the window is revived: 1 is written |
+        """
         new, stored, expiry = self._valid_results(target), target.stored, target.expiry
         is_kept = new.times > expiry.not_kept
-        if not len(stored) and (not len(new) or new.times[0] > target.cut):
+        if not len(stored) and not target.incomplete.windows and (not len(new) or new.times[0] > target.cut):
             return Decision(written=new.times[is_kept])
 
         deletes = self.deletes_of(target.copy)
@@ -129,6 +150,8 @@ class ResultRules:
             # A value that held just until the start of a window gave it no result. But its rise or line ends there.
             is_doubtful |= is_revived & (new.times == target.cut)
         outdated = self._outdated(target, stored.times[is_frozen], new.times[is_same], deletes)
+        # An incomplete window whose points give its result again, as after a refill, has missed nothing.
+        outdated = outdated[(outdated <= target.cut) | ~_has(new.times[is_same], outdated)]
         lost = np.union1d(outdated, new.times[is_doubtful | (is_refused & ~may_have_had_result)])
         has_frozen = bool(is_frozen.any() or is_refused.any())
         return Decision(new.times[is_written | is_revived], removed, lost, has_frozen, bool(is_revived.any()))
@@ -150,19 +173,22 @@ class ResultRules:
         return new.where(is_valid)
 
     def is_old(self, target: Target, times: Times) -> Mask:
-        """True for the windows that may have lost points by expiry."""
+        """True for the windows that may have lost points."""
         reopened = [*self._reopened.get(EVERY_DEVICE, ()), *self._reopened.get(target.copy.device, ())]
-        return (times <= target.cut) & ~_within(times, reopened)
+        return ((times <= target.cut) | _within(times, target.incomplete.windows)) & ~_within(times, reopened)
 
     def _may_revive(self, target: Target, times: Times) -> Mask:
         """True for the old windows whose points were written after the expiry, if they have no result.
 
         A window with the expiry in its middle may instead have lost its first points before the query saw it.
         """
+        may_revive = ~_within(times, target.incomplete.cut)
         if not target.expiry.is_exact:
-            return np.zeros(len(times), np.bool_)
+            return may_revive & (times > target.cut)
         is_history = (times < self.first_cut_window(target.expiry.of_sources)) | self.is_late(times)
-        return is_history if target.extent is None else is_history | (times > target.extent[0])
+        if target.extent is not None:
+            is_history |= times > target.extent[0]
+        return may_revive & (is_history | (times > target.cut))
 
     def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[Span]) -> Times:
         """The frozen results whose windows have changed."""

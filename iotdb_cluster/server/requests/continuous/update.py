@@ -18,19 +18,30 @@ from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.counters import RunCounters
 from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.expiry import RunExpiry
+from iotdb_cluster.server.requests.continuous.incomplete_windows import IncompleteWindows
 from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader, points_by_target
 from iotdb_cluster.server.requests.continuous.refused_results import RefusedResults
-from iotdb_cluster.server.requests.continuous.results import NO_POINTS, NO_TIMES, Decision, Expiry, ResultRules, Target
+from iotdb_cluster.server.requests.continuous.results import (
+    COMPLETE,
+    NO_POINTS,
+    NO_TIMES,
+    Decision,
+    Expiry,
+    ResultRules,
+    Target,
+)
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
 from iotdb_cluster.server.requests.into.select_into import Piece, RefusedPieces, SelectInto, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
@@ -70,8 +81,9 @@ class WindowUpdate:
         self._expiry = RunExpiry(node, query, self._start)
         self._neighbours = Neighbours(reader, query.reach, targets.known)
         self._counters = RunCounters(query, statement, reader, self._rules, targets.known, windows)
-        self._lost: dict[str, tuple[int, int]] = {}
-        """The first and the last lost window, by source."""
+        self._incomplete = IncompleteWindows(query, statement, reader, targets.known, windows)
+        self._lost: dict[LossCause, dict[str, tuple[int, int]]] = {}
+        """The first and the last lost window, by cause and source."""
         self._frozen_devices: set[str] = set()
         self._revived_devices: set[str] = set()
         self._gaps: list[Span] = []
@@ -92,7 +104,7 @@ class WindowUpdate:
         sources = self._sources_of(part.copies)
         decisions = await self._empty_windows.without_untrusted(wanted, targets, sources, self._windows)
         for target in targets:
-            self._note(target.copy, decisions[target.copy.path])
+            self._note(target, decisions[target.copy.path])
             await self._remove(target, decisions[target.copy.path].removed)
         for page in pages:
             await self._write([_only(piece, decisions[piece.copy.path].written) for piece in page], part)
@@ -107,11 +119,12 @@ class WindowUpdate:
         """After all parts. The run has skipped the empty windows from `skipped_from` to its first one."""
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
         losses += self._counters.losses(self._node.cluster.state.format)
-        if self._lost:
-            first, last = min(first for first, _ in self._lost.values()), max(last for _, last in self._lost.values())
+        for cause, by_source in self._lost.items():
+            first = min(first for first, _ in by_source.values())
             first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))
+            last = max(last for _, last in by_source.values())
             last = self._schedule.end_of(self._schedule.window_at(last)) - 1
-            losses.append(Loss(self._query.name, LossCause.PARTLY_EXPIRED, names_of(list(self._lost)), first, last))
+            losses.append(Loss(self._query.name, cause, names_of(list(by_source)), first, last))
         devices = sorted(self._revived_devices - self._frozen_devices)
         if devices and not (self._frozen_devices or self._targets.left_out):
             devices = [EVERY_DEVICE]
@@ -126,7 +139,10 @@ class WindowUpdate:
         with_points = None
         if self._needs_points():
             with_points = await self._reader.times_with_points(sources, self._windows, self._query.reach.max_gap)
+        if stored:
+            await self._record_lost_files(copies)
         await check_current(self._node, self._query)
+        incomplete = await self._incomplete.of(copies, self._node.cluster.state.continuous_queries.incomplete)
         expiries = await self._expiry.of(copies)
         cuts = await self._neighbours.cuts(
             copies, expiries, first_needed(self._query, self._schedule, self._windows.start)
@@ -144,8 +160,17 @@ class WindowUpdate:
             known_times = [found[path] for found in (firsts, lasts) for path in copy.selected if path in found]
             extent = (min(known_times), max(known_times)) if known_times else None
             own = stored.get(copy.path, NO_POINTS)
-            targets.append(Target(copy, results, own, times, extent, expiries[copy.path], cuts[copy.path]))
+            missing = incomplete.get(copy.path, COMPLETE)
+            targets.append(Target(copy, results, own, times, extent, expiries[copy.path], cuts[copy.path], missing))
         return targets
+
+    async def _record_lost_files(self, copies: Sequence[Copy]) -> None:
+        """A node may have set a file aside just before the points were read, and before its leader reports that."""
+        state = self._node.cluster.ready_state()
+        if supports(state.format, Feature.INCOMPLETE_RANGES):
+            devices = {split_series(path)[0] for copy in copies for path in copy.reads}
+            databases = sorted(set(filter(None, map(state.database_of, devices))))
+            await record_lost_files(self._node, self._reader.context, databases)
 
     def _sources_of(self, copies: Sequence[Copy]) -> list[KnownSeries]:
         paths = dict.fromkeys(path for copy in copies for path in copy.selected)
@@ -186,7 +211,7 @@ class WindowUpdate:
                 window = self._schedule.start_of(self._schedule.window_at(start - self._query.look_back))
                 earliest = min(earliest, window)
                 if window < self._start and self._rules.is_old(target, np.array([window]))[0]:
-                    self._note(target.copy, Decision(lost=np.array([window, self._start - 1])))
+                    self._note(target, Decision(lost=np.array([window, self._start - 1])))
         if earliest < self._start:
             self._gaps.append(Span(earliest, self._start - 1))
 
@@ -231,10 +256,18 @@ class WindowUpdate:
 
     # -- losses ------------------------------------------------------------------------------------------------------
 
-    def _note(self, copy: Copy, decision: Decision) -> None:
-        if len(decision.lost):
-            times = [int(decision.lost[0]), int(decision.lost[-1]), *self._lost.get(copy.selected[0], ())]
-            self._lost[copy.selected[0]] = min(times), max(times)
+    def _note(self, target: Target, decision: Decision) -> None:
+        copy = target.copy
+        is_expired = (decision.lost <= target.cut) | (not target.incomplete.windows)
+        by_cause = {
+            LossCause.PARTLY_EXPIRED: decision.lost[is_expired],
+            LossCause.POINTS_MISSING: decision.lost[~is_expired],
+        }
+        for cause, lost in by_cause.items():
+            if len(lost):
+                by_source = self._lost.setdefault(cause, {})
+                times = [int(lost[0]), int(lost[-1]), *by_source.get(copy.selected[0], ())]
+                by_source[copy.selected[0]] = min(times), max(times)
         if decision.has_frozen:
             self._frozen_devices.add(copy.device)
         if decision.has_revived:

@@ -1,28 +1,23 @@
 """The steps of a sender at the edge: it opens its pipe, and takes and finishes changed times."""
 
-from collections.abc import Iterable
-from dataclasses import replace
 from functools import partial
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeOptions, PipeView
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathNotFound, ValueRefused
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
-from iotdb_cluster.server.query.fragments.service import Fragments
-from iotdb_cluster.server.query.remote.calls import ChangesRequest
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
+from iotdb_cluster.server.requests.lost_files import changes_in_region
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
 from iotdb_cluster.server.requests.regions import RegionPlan
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
-from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
@@ -129,13 +124,11 @@ async def _collect_in(call: PipeCall, state: MetaState, database: str, group: Gr
     """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
     client = call.node.group_client
     deadline = call.deadline
-    request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
     for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
-        changes = await _changes_of(call, request)
+        changes = await changes_in_region(call.node, call.catalog.finder.context, state, database, (group, slots))
         if changes is None:
             return
-        backlog, losses = changes
-        await _report_losses(call, state, database, losses)
+        backlog = changes.backlog
         if backlog.round and not backlog.taken and not backlog.waiting:
             return
         if backlog.taken:
@@ -144,17 +137,3 @@ async def _collect_in(call: PipeCall, state: MetaState, database: str, group: Gr
         own_slots = slots if state.slot_map.is_spread(database) else ()
         plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
         await client.one(group, plan.encode(), deadline)
-
-
-async def _report_losses(call: PipeCall, state: MetaState, database: str, losses: Iterable[FileLoss]) -> None:
-    for loss in losses:
-        if (database, loss.id) not in state.pipes.known_losses:
-            await call.enter(await call.fresh_state(), SourceDamaged(database, loss))
-
-
-async def _changes_of(call: PipeCall, request: ChangesRequest) -> DatabaseChanges | None:
-    node = call.node
-    context = call.catalog.finder.context
-    if node.groups.reading(request.group) is None:
-        return (await node.ask_remote_member(node.calls.changed_times, request, context))[1]
-    return await Fragments(node).changed_times(replace(request, timeout_ms=context.left_ms))

@@ -185,6 +185,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
             state.require(Feature.METER_QUERIES)
         if query.rules is not None:
             state.require(Feature.RECORDED_ZONES)
+        if not supports(state.format, Feature.EXACT_DELETES):
+            query = query._replace(backlog=query.backlog.blurred())  # It may come from the backup of a later format.
         state.continuous_queries.check_new(query)
         step: ContinuousQueryStep = RulesAdded((query,))
         if supports(state.format, Feature.QUERY_UPKEEP):

@@ -1,15 +1,20 @@
 """Translates the patterns of a DELETE or DELETE TIMESERIES into those of plans.
 
-A pattern of a plan matches all series below it, has no `**`, and knows no aliases. A whole subtree is translated
-without a list of its series, because deleting it is the way out when series have filled the memory.
+From format 9 on, a plan carries the pattern of its statement, and the replicas find its series. Before, a pattern of a
+plan matches all series below it, has no `**`, and knows no aliases. That translation also finds out whether anything
+matches, and what the audit log should name. A whole subtree is translated without a list of its series, because
+deleting it is the way out when series have filled the memory.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.writes import Target
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT, WILDCARD, series_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
+from iotdb_cluster.types.plans import NamedSeries
 
 
 class DeleteTargets:
@@ -32,6 +37,17 @@ class DeleteTargets:
         if subtree is None:
             return await self._listed(parsed)
         return [subtree] if await self._finds(subtree, matches_below=True) else []
+
+    def to_send(self, targets: Mapping[str, Sequence[str]]) -> list[Target]:
+        """What the plans get for some patterns, each of which comes with its result of `of`."""
+        is_exact = supports(self._cluster.ready_state().format, Feature.EXACT_DELETES)
+        sent: list[Target] = []
+        for pattern, translated in targets.items():
+            if translated and is_exact and not self._is_own_target(pattern):
+                sent.append(NamedSeries(pattern, self._rules.matches_below, by_alias=True))
+            else:
+                sent += translated
+        return list(dict.fromkeys(sent))
 
     async def have_match(self, pattern: str, targets: Sequence[str]) -> bool:
         """True if the result of `of` matches a series."""

@@ -31,7 +31,8 @@ class DeleteStatements:
         if targets:
             first, last = statement.first, statement.last
             self._update.affected += targets
-            await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._targets.series)
+            sent = self._targets.to_send(by_pattern)
+            await self._writes.delete_points(sent, last, self._deadline, first=first, series=self._targets.series)
         elif self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
         self._update.warn_of_unmatched(await self._unmatched(by_pattern), "series")
@@ -55,7 +56,7 @@ class DeleteStatements:
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
         self._update.affected += distinct
-        await self._writes.delete_series(distinct, self._deadline, self._targets.series)
+        await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)
         self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:

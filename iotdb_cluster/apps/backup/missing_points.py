@@ -1,0 +1,145 @@
+"""Tells the cluster which points a backup lacks, and which lost ones a merge has brought back.
+
+Otherwise a continuous query would take the rest of a window for all of it, and replace the result of the whole window
+(docs/internals/retention.md, "Incomplete ranges").
+"""
+
+from collections.abc import Mapping, Sequence
+from hashlib import blake2b
+
+from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
+from iotdb_cluster.apps.backup.parts import Part, expired_times, incomplete_records
+from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
+    MENDED_MAX,
+    IncompleteRecord,
+    RangesChanged,
+    SeriesTimes,
+)
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.sql.times import UNITS_NS
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.ttl_rules import covering_rules, expired_for, rule_for
+
+PATTERNS_MAX = 256
+"""The meta state keeps the ranges for good. So more series are named by their devices, or by the paths above these."""
+
+
+class MissingPoints:
+    """For the merge of the database `path`, whose backup has these `parts` and the meta state `saved`.
+
+    `chosen` has the names of the merged series, by their devices in the live database.
+    """
+
+    def __init__(
+        self,
+        saved: MetaState,
+        path: str,
+        parts: Sequence[Part],
+        live: LiveDatabase,
+        chosen: Mapping[str, Sequence[str]],
+    ) -> None:
+        self._parts = parts
+        self._live = live
+        self._chosen = chosen
+        self._day = saved.precision.from_ns(UNITS_NS["d"])
+        expired = expired_times(saved, path, parts)
+        self._expired = {renamed_path(path, live.path, rule): time for rule, time in expired.items()}
+        self._records = incomplete_records(saved, path, parts, live.path)
+        self._state = live.state()
+        self._has_ranges = supports(self._state.format, Feature.INCOMPLETE_RANGES)
+
+    def record_before_merge(self) -> None:
+        """The cluster must know this before it gets any point."""
+        if self._records and self._has_ranges:
+            self._live.change_ranges(RangesChanged(self._live.path, added=self._records))
+        if max(self._expired.values()) != LEAST_TIME:
+            self._record_expiry()
+
+    def record_refill(self, span: tuple[int, int]) -> None:
+        """After all chosen points of these times were written. Only the times that the backup covers count."""
+        files = [file for part in self._parts for file in files_within(part, span)]
+        if not (files and self._has_ranges):
+            return
+        first = max(span[0], min(file.min_time for file in files), max(self._expired.values()) + 1)
+        last = min(span[1], max(file.max_time for file in files))
+        patterns = self._chosen_patterns(self._live.types_below(self._live.path))
+        refilled = tuple(SeriesTimes(pattern, first, last) for pattern in patterns if first <= last)
+        if refilled:
+            also_lost = tuple(record.id for record in self._records)
+            self._live.change_ranges(RangesChanged(self._live.path, refilled=refilled, also_lost=also_lost))
+
+    def _record_expiry(self) -> None:
+        """Where the database has no older points at all, it takes over the expiry of the backup, as in a restore."""
+        live_types = self._live.types_below(self._live.path)
+        recorded = dict(self._state.continuous_queries.expired)
+        devices_by_rule: dict[str, list[str]] = {}
+        for device in live_types:
+            devices_by_rule.setdefault(rule_for(device, self._expired), []).append(device)
+        times = dict.fromkeys(self._expired, LEAST_TIME)
+        for rule, devices in devices_by_rule.items():
+            time = self._expired[rule]
+            merged = [device for device in devices if device in self._chosen and expired_for(device, recorded) < time]
+            if not merged:
+                continue
+            if self._has_ranges and self._live.devices_with_points(devices, LEAST_TIME, time):
+                self._record_ranges({device: live_types[device] for device in merged}, time)
+            else:
+                times[rule] = time
+        if max(times.values()) != LEAST_TIME:
+            self._live.record_expiry(times)
+
+    def _record_ranges(self, types: Mapping[str, SeriesTypes], expired: int) -> None:
+        """A series is incomplete up to the expiry of the backup, unless its own points run across that time.
+
+        Then it is incomplete only before its first point. Points run across a time if they are at most a day from it.
+        """
+        live = self._live
+        before = live.first_times(types, max(LEAST_TIME, expired - self._day), expired)
+        after = live.first_times(types, min(GREATEST_TIME, expired + 1), min(GREATEST_TIME, expired + self._day))
+        continuous = before.keys() & after.keys()
+        firsts = live.first_times(types, LEAST_TIME, expired) if continuous else {}
+        series = [series_path(device, name) for device in types for name in self._chosen[device]]
+        without_history = {path: expired for path in series if path not in continuous}
+        with_history = {path: firsts[path] - 1 for path in series if path in continuous and firsts[path] != LEAST_TIME}
+        ranges = (*_bounded(without_history, is_cut=True), *_bounded(with_history, is_cut=False))
+        if ranges:
+            record_id = blake2b(repr(ranges).encode(), digest_size=16).digest()
+            record = IncompleteRecord(live.path, record_id, is_lost_file=False, ranges=ranges)
+            live.change_ranges(RangesChanged(live.path, added=(record,)))
+
+    def _chosen_patterns(self, live_types: Mapping[str, SeriesTypes]) -> list[str]:
+        """The widest patterns that match only chosen series. If there are too many, some series are left out."""
+        # These paths have a series below them that the merge has not covered.
+        mixed: set[str] = set()
+        for device, types in live_types.items():
+            if not types.keys() <= set(self._chosen.get(device, ())):
+                mixed.update(_paths_down_to(device, self._live.path))
+        patterns: dict[str, None] = {}
+        for device in sorted(self._chosen.keys() & live_types.keys()):
+            widest = next((path for path in _paths_down_to(device, self._live.path) if path not in mixed), None)
+            own = [series_path(device, name) for name in self._chosen[device]] if widest is None else [widest + BELOW]
+            patterns.update(dict.fromkeys(own))
+        return sorted(patterns, key=lambda pattern: len(nodes_of(pattern)))[:MENDED_MAX]
+
+
+def _paths_down_to(device: str, database: str) -> list[str]:
+    nodes = nodes_of(device)
+    return [".".join(nodes[:length]) for length in range(len(nodes_of(database)), len(nodes) + 1)]
+
+
+def _bounded(lasts: Mapping[str, int], *, is_cut: bool) -> list[SeriesTimes]:
+    """Ranges that cover each series from the beginning to its time."""
+    if len(lasts) <= PATTERNS_MAX:
+        return [SeriesTimes(path, LEAST_TIME, last, is_cut) for path, last in sorted(lasts.items())]
+    by_rule = dict.fromkeys(covering_rules({split_series(path)[0] for path in lasts}, PATTERNS_MAX), LEAST_TIME)
+    for path, last in lasts.items():
+        rule = rule_for(split_series(path)[0], by_rule)
+        by_rule[rule] = max(by_rule[rule], last)
+    return [
+        SeriesTimes(rule if rule.endswith(BELOW) else series_path(rule, WILDCARD), LEAST_TIME, last, is_cut)
+        for rule, last in by_rule.items()
+    ]

@@ -1,0 +1,107 @@
+"""The times at which a database is known to lack raw points (docs/internals/retention.md, "Incomplete ranges").
+
+A stored result of such a time may stem from more points than are left. So no continuous query replaces it.
+All of this needs `Feature.INCOMPLETE_RANGES`.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Annotated
+
+from iotdb_cluster.types.backlog import Span, subtracted, within
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
+
+RANGES_MAX = 1_024
+"""A record has at most so many ranges. Their author must widen them beforehand."""
+MENDED_MAX = 256
+"""A record forgets the oldest ones beyond that. Their results are frozen again."""
+MERGES_MAX = 32
+"""The oldest records of a database's merges are joined beyond that."""
+
+
+@dataclass(frozen=True)
+class SeriesTimes:
+    """The series of a pattern of the current dialect, from `first` to `last`, both included."""
+
+    pattern: Annotated[str, 1]
+    first: Annotated[int, 2]
+    last: Annotated[int, 3]
+    is_cut: Annotated[bool, 4] = False
+    """True if a merge brings the points after `last`. The window around that time then has only a part of them."""
+
+    @property
+    def span(self) -> Span:
+        return Span(self.first, self.last)
+
+    @cached_property
+    def parsed(self) -> Pattern:
+        return Pattern.of_statement(self.pattern)
+
+    def overlaps(self, other: "SeriesTimes") -> bool:
+        return bool(within([self.span], other.span)) and overlap([self.pattern], [other.pattern])
+
+
+@dataclass(frozen=True)
+class IncompleteRecord:
+    """What one lost file or one merge has left incomplete in a database."""
+
+    database: Annotated[str, 1]
+    id: Annotated[bytes, 2]
+    """That of the `FileLoss`, or a digest of a merge's ranges. A database records each id only once."""
+    is_lost_file: Annotated[bool, 3]
+    ranges: Annotated[tuple[SeriesTimes, ...], 4]
+    mended: Annotated[tuple[SeriesTimes, ...], 5] = ()
+    """Nothing is missing here any more: a merge has brought the points back, or a DELETE has named them."""
+
+    @classmethod
+    def of_loss(cls, database: str, loss: FileLoss) -> "IncompleteRecord":
+        """Nobody knows which series a damaged file had."""
+        ranges = tuple(SeriesTimes(database + BELOW, span.first, span.last) for span in loss.spans)
+        return cls(database, loss.id, is_lost_file=True, ranges=ranges)
+
+    def moved_to(self, database: str) -> "IncompleteRecord":
+        """The record for a copy of its database under another path."""
+
+        def moved(ranges: Iterable[SeriesTimes]) -> tuple[SeriesTimes, ...]:
+            inside = [one for one in ranges if one.pattern.startswith(f"{self.database}.")]
+            return tuple(replace(one, pattern=database + one.pattern.removeprefix(self.database)) for one in inside)
+
+        return replace(self, database=database, ranges=moved(self.ranges), mended=moved(self.mended))
+
+    def spans_of(self, series: str) -> list[Span]:
+        """The times at which a series is still incomplete."""
+        spans = [one.span for one in self.ranges if one.parsed.matches(series)]
+        return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
+
+    def near(self, times: Span) -> "IncompleteRecord":
+        """Only the ranges that touch some times."""
+        return replace(self, ranges=tuple(one for one in self.ranges if within([one.span], times)))
+
+    def after_mending(self, mended: Sequence[SeriesTimes]) -> "IncompleteRecord":
+        new = [one for one in mended if one not in self.mended and any(map(one.overlaps, self.ranges))]
+        return replace(self, mended=(*self.mended, *new)[-MENDED_MAX:]) if new else self
+
+
+@dataclass(frozen=True)
+class RangesChanged:
+    """A step of a merge or a restore: it adds records, or has refilled times at which files were lost."""
+
+    database: Annotated[str, 1]
+    added: Annotated[tuple[IncompleteRecord, ...], 2] = ()
+    refilled: Annotated[tuple[SeriesTimes, ...], 3] = ()
+    also_lost: Annotated[tuple[bytes, ...], 4] = ()
+    """The ids of the records that the backup has, too. It cannot refill those."""
+
+
+def with_record(records: Sequence[IncompleteRecord], new: IncompleteRecord) -> tuple[IncompleteRecord, ...]:
+    """Add a record that is not known yet. The result may cover too much, but never too little."""
+    found = [*records, new]
+    merges = [record for record in found if record.database == new.database and not record.is_lost_file]
+    if len(merges) > MERGES_MAX:
+        ranges = [*merges[0].ranges, *merges[1].ranges]
+        hull = SeriesTimes(new.database + BELOW, min(one.first for one in ranges), max(one.last for one in ranges))
+        found[found.index(merges[1])] = replace(merges[1], ranges=(hull,), mended=())
+        found.remove(merges[0])
+    return tuple(found)

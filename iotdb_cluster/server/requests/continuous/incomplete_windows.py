@@ -1,0 +1,89 @@
+"""Finds the windows of a run that lack raw points (docs/internals/retention.md, "Incomplete ranges")."""
+
+from collections.abc import Mapping, Sequence
+
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.continuous.reads import WindowReader
+from iotdb_cluster.server.requests.continuous.results import Incomplete
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.sql.continuous import CreateContinuousQuery
+from iotdb_cluster.types.backlog import Span, within
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+
+class IncompleteWindows:
+    """For the windows of one run. `known` has the sources of the query, by path."""
+
+    def __init__(
+        self,
+        query: ContinuousQuery,
+        statement: CreateContinuousQuery,
+        reader: WindowReader,
+        known: Mapping[str, KnownSeries],
+        windows: range,
+    ) -> None:
+        self._query = query
+        self._schedule = statement.schedule
+        self._has_windows = statement.query.grouping is not None
+        self._reader = reader
+        self._known = known
+        start = self._schedule.start_of(windows.start)
+        end = self._schedule.end_of(max(windows.start, windows.stop - 1))
+        self._needed = Span(start - query.reach.longest_gap, end + query.reach.line_gap)
+        """The times of all points that count in these windows."""
+
+    async def of(self, copies: Sequence[Copy], records: Sequence[IncompleteRecord]) -> dict[str, Incomplete]:
+        """By the path of the target. Targets without incomplete windows may be missing."""
+        near = [record for record in (each.near(self._needed) for each in records) if record.ranges]
+        if not near:
+            return {}
+        sources = {path for copy in copies for path in copy.reads}
+        spans = {
+            path: [span for record in near for span in within(record.spans_of(path), self._needed)]
+            for path in sorted(sources)
+        }
+        reached = await self._reached_until(spans)
+        cuts = [one for record in near for one in record.ranges if one.is_cut]
+        found: dict[str, Incomplete] = {}
+        for copy in copies:
+            windows = [
+                (self._first_window(span.first, self._query.reach.line_gap), reached[path, span.last])
+                for path in copy.reads
+                for span in spans[path]
+            ]
+            if windows:
+                times = {one.last for one in cuts if any(map(one.parsed.matches, copy.reads))}
+                found[copy.path] = Incomplete(windows, [(self._first_window(time + 1, 0), time) for time in times])
+        return found
+
+    async def _reached_until(self, spans: Mapping[str, Sequence[Span]]) -> dict[tuple[str, int], int]:
+        """For each source and each end of a span: the last time at which a window may begin that it affects.
+
+        The value of a missing point would have held at most until the next one that is left.
+        """
+        by_end: dict[int, list[str]] = {}
+        for path, own in spans.items():
+            for span in own:
+                by_end.setdefault(span.last, []).append(path)
+        reached: dict[tuple[str, int], int] = {}
+        for last, paths in by_end.items():
+            latest = min(GREATEST_TIME, last + self._query.reach.longest_gap)
+            firsts: Mapping[str, int] = {}
+            if latest > last:
+                series = [self._known[path] for path in dict.fromkeys(paths)]
+                firsts = await self._reader.first_times(series, last + 1, latest)
+            reached |= {(path, last): firsts.get(path, latest) for path in paths}
+        return reached
+
+    def _first_window(self, time: int, line_gap: int) -> int:
+        """The start of the first window in which a point of this time counts."""
+        if not self._has_windows:
+            return time
+        if time <= self._needed.first:
+            return LEAST_TIME
+        window = self._schedule.window_at(time - line_gap - self._query.look_back)
+        while self._schedule.end_of(window) <= time - line_gap:
+            window += 1
+        return self._schedule.start_of(window)

@@ -1,0 +1,92 @@
+"""Results outlive the raw points that were in a lost file (docs/internals/retention.md, "Incomplete ranges")."""
+
+from unittest.mock import AsyncMock, patch
+
+import pytest
+
+from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.types.backlog import Span
+from tests.sim.cluster.lost_files import lose_files, report_refill
+from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
+
+pytestmark = pytest.mark.slow
+
+
+class LossScene(QueryScene):
+    """Six windows have ten points each. The files with those from the middle of the third one on are lost."""
+
+    def __init__(self, query=FINE):
+        super().__init__()
+        self.windows = [self.start + number * FINE_MS for number in range(7)]
+        self.lost_times = range(self.windows[2] + 5_000, self.windows[6], 1_000)
+        self.write("d", range(self.start, self.lost_times[0], 1_000))
+        self.sql("FLUSH")
+        self.write("d", self.lost_times)
+        self.sql(query)
+        self.come_to_rest()
+        self.results_before = self.results()
+        self.lost = lose_files(self, "root.raw", Span(self.lost_times[0], self.lost_times[-1]))
+        assert (self.lost_times[0], self.lost_times[-1], "") == self.lost
+
+    def results(self):
+        self.come_to_rest()
+        return self.points("root.fine.d")
+
+    def losses(self):
+        return [(loss.cause, loss.first, loss.last + 1) for loss in self.queries.losses]
+
+    def delete(self, first, end):
+        self.sql(f"DELETE FROM root.raw.d.s WHERE time >= {first} AND time < {end}")
+
+
+def test_a_late_point_replaces_no_result_and_is_listed_but_other_windows_follow_theirs():
+    scene = LossScene()
+    scene.write("d", [scene.windows[1] + 1])
+    scene.write("d", [scene.windows[2] + 1])
+    assert scene.results_before | {scene.windows[1]: 11} == scene.results()
+    assert [(LossCause.POINTS_MISSING, scene.windows[2], scene.windows[3])] == scene.losses()
+    assert ["query_results_lost"] == scene.problems()
+
+
+def test_a_run_asks_for_lost_files_itself_before_it_replaces_a_result():
+    with patch.object(ContinuousQueryController, "_report_lost_files", AsyncMock()):
+        scene = LossScene()
+        scene.sql("DROP CQ fine")
+        scene.sql(FINE)
+        assert (scene.results_before, []) == (scene.results(), scene.losses())
+
+
+def test_a_delete_of_all_lost_points_of_a_window_reaches_its_result_and_so_do_later_corrections():
+    scene = LossScene()
+    scene.delete(scene.windows[2] + 5_000, scene.windows[4] + 1)
+    expected = scene.results_before | {scene.windows[2]: 5}
+    del expected[scene.windows[3]]
+    assert expected == scene.results()
+    assert [(LossCause.POINTS_MISSING, scene.windows[4], scene.windows[5])] == scene.losses()
+    for offset in (0, 1):
+        scene.write("d", [scene.windows[3] + offset], 2)
+        assert 2 + 2 * offset == scene.results()[scene.windows[3]]
+
+
+def test_a_result_that_a_user_deletes_is_computed_from_the_points_that_are_left():
+    scene = LossScene()
+    scene.sql(f"DELETE FROM root.fine.d.s WHERE time = {scene.windows[2]}")
+    assert 5 == scene.results()[scene.windows[2]]
+
+
+def test_after_a_refill_the_late_point_counts_and_its_loss_is_withdrawn():
+    scene = LossScene()
+    scene.write("d", [scene.windows[3] + 1])
+    scene.come_to_rest()
+    scene.write("d", scene.lost_times)
+    report_refill(scene, "root.raw", scene.lost)
+    assert (scene.sums("d", FINE_MS), []) == (scene.results(), scene.losses())
+
+
+def test_a_lost_value_that_would_hold_freezes_the_windows_up_to_the_next_point():
+    scene = LossScene(FINE.replace("sum(*)", "time_weighted_sum(*, 'max_gap'='30s')"))
+    scene.write("d", [scene.windows[6] + 5_000, scene.windows[6] + 25_000], 3)
+    results = scene.results()
+    assert scene.results_before[scene.windows[6]] == results[scene.windows[6]]
+    assert scene.results_before[scene.windows[6] + FINE_MS] * 3 == results[scene.windows[6] + FINE_MS]

@@ -1,0 +1,81 @@
+"""An entry that names the pattern of its statement deletes just the series that match when it is applied."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from iotdb_cluster.storage.timeseries.schema.named_series import stored_patterns
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.buckets import bucket_of, is_in
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import NamedSeries
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
+
+DATABASE = "root.plant"
+
+
+def tree_of(paths, aliases=None):
+    tree = SchemaTree()
+    tree.add_database(DATABASE)
+    for path in paths:
+        device, name = split_series(path)
+        props = ((ALIAS, aliases[path]),) if path in (aliases or {}) else ()
+        tree.add_series(DATABASE, device, (Measurement(name, DataType.INT32, props=props),))
+    return tree
+
+
+def resolved(tree, pattern, *, matches_below=False, by_alias=True):
+    return stored_patterns(tree, DATABASE, NamedSeries(pattern, matches_below, by_alias), None)
+
+
+def hit_by(targets, paths):
+    return {
+        path
+        for path in paths
+        for target, buckets in targets
+        if Pattern.parse(target).matches(path) and is_in(split_series(path)[0], buckets)
+    }
+
+
+devices = st.lists(st.sampled_from(["a", "ab", "b"]), max_size=3)
+series = st.builds(lambda nodes, name: ".".join([DATABASE, *nodes, name]), devices, st.sampled_from(["s", "sa", "t"]))
+patterns = st.builds(
+    lambda top, nodes: ".".join([top, *nodes]),
+    st.sampled_from([DATABASE, "root.*", "root.**", "root.other"]),
+    st.lists(st.sampled_from(["a", "ab", "s", "t", "*", "**", "a*", "s*"]), min_size=1, max_size=4),
+)
+
+
+@given(st.lists(series, unique=True, max_size=12), patterns, st.booleans())
+def test_the_stored_and_the_recorded_patterns_mean_just_the_named_series(paths, pattern, matches_below):
+    named = set(filter(Pattern.of_statement(pattern, matches_below=matches_below).matches, paths))
+    targets, exact = resolved(tree_of(paths), pattern, matches_below=matches_below)
+    assert named == hit_by(targets, paths)
+    assert named == {path for path in paths for each in exact if Pattern.of_statement(each).matches(path)}
+
+
+@pytest.mark.parametrize(
+    ("pattern", "target"),
+    [("root.**", DATABASE), ("root.plant.*.s", "root.plant.*.s"), ("root.plant.d7.*", "root.plant.d7.*")],
+)
+def test_one_stored_pattern_stands_for_all_series_if_it_means_the_same(pattern, target):
+    tree = tree_of(f"{DATABASE}.d{number}.{name}" for number in range(50) for name in "st")
+    assert [(target, None)] == resolved(tree, pattern).targets
+
+
+def test_an_alias_names_its_series_unless_another_one_has_that_name_or_the_plan_knows_no_aliases():
+    paths = [f"{DATABASE}.{path}" for path in ("a.s", "a.t", "b.s", "b.heat")]
+    tree = tree_of(paths, {paths[0]: "heat", paths[2]: "heat"})
+    targets, exact = resolved(tree, f"{DATABASE}.*.heat")
+    assert ({paths[0], paths[3]}, [f"{DATABASE}.*.heat", paths[0]]) == (hit_by(targets, paths), exact)
+    assert {paths[3]} == hit_by(resolved(tree, f"{DATABASE}.*.heat", by_alias=False).targets, paths)
+
+
+@pytest.mark.parametrize("pattern", ["root.plant.a.s", "root.plant.a.s.**", "root.plant.a.s.*"])
+def test_a_series_and_the_device_at_its_path_are_told_apart(pattern):
+    """Two data groups of a spread database may have created them, and a move brings them together."""
+    paths = [f"{DATABASE}.a.s", f"{DATABASE}.a.t", f"{DATABASE}.a.s.inner"]
+    assert bucket_of(f"{DATABASE}.a") != bucket_of(f"{DATABASE}.a.s")
+    named = set(filter(Pattern.of_statement(pattern).matches, paths))
+    assert named == hit_by(resolved(tree_of(paths), pattern).targets, paths)
