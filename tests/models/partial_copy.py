@@ -1,0 +1,197 @@
+"""A model of a copy that fetches only what differs (docs/internals/storage.md, "Copies").
+
+Two replicas apply one log of writes and deletions to a series with three timestamps. Each flushes and merges when it
+likes, so their files, versions and numbers of deletions differ. Then one takes the state of the other, which may be
+ahead of it or behind it. A checksum is the set of visible points itself, so the model has no collisions.
+
+The search looks for a replica whose points are not those of the log at its index.
+"""
+
+from typing import NamedTuple
+
+TIMES = range(3)
+WRITES = (((0,), "a"), ((1, 2), "a"), ((0, 1), "b"))
+DELETIONS = ((0, 1), (2, 2))
+
+RULES = {
+    "whole_ranges": "files whose times overlap, on either replica, are kept or fetched together",
+    "key_has_deletions": "a saved checksum counts only while the same deletions affect its files",
+    "keeps_own_deletions": "kept files stay under the deletions of their own replica",
+    "raises_clean": "no deletion of the receiver affects a fetched file",
+    "clips_deletions": "no deletion of the source affects a kept file, unless a checksum has confirmed that",
+    "confirms_missed": "deletions that the receiver has missed are applied only if the checksums are equal then",
+    "greatest_version": "the next flush gets a version above those of both replicas",
+    "one_switch": "all ranges and the index change at once",
+}
+
+
+class Write(NamedTuple):
+    times: tuple
+    value: str
+
+
+class Deletion(NamedTuple):
+    first: int
+    last: int
+    number: int = 0
+
+
+class File(NamedTuple):
+    version: int
+    clean: int
+    points: tuple
+
+    @property
+    def first(self):
+        return self.points[0][0]
+
+    @property
+    def last(self):
+        return self.points[-1][0]
+
+
+class Replica(NamedTuple):
+    """What a manifest holds. Memory is left out, because a copy replaces it and the log brings it back."""
+
+    covered: int = 0
+    files: tuple = ()
+    deletions: tuple = ()
+    next_version: int = 1
+    next_deletion: int = 1
+
+
+class State(NamedTuple):
+    log: tuple = ()
+    source: Replica = Replica()
+    receiver: Replica = Replica()
+    phase: str = "log"
+    """The replicas do not affect each other before the copy, so they take turns: "log", "source", "receiver"."""
+
+
+def points_of_log(entries):
+    points = {}
+    for entry in entries:
+        if isinstance(entry, Write):
+            points |= dict.fromkeys(entry.times, entry.value)
+        else:
+            points = {time: value for time, value in points.items() if not entry.first <= time <= entry.last}
+    return points
+
+
+def visible(files, deletions):
+    points = {}
+    for file in sorted(files, key=lambda file: file.version):
+        later = [deletion for deletion in deletions if deletion.number > file.clean]
+        points |= {time: value for time, value in file.points if not any(d.first <= time <= d.last for d in later)}
+    return points
+
+
+def flushed(replica, log, index):
+    entries = log[replica.covered : index]
+    deleted = [entry for entry in entries if isinstance(entry, Deletion)]
+    added = [entry._replace(number=number) for number, entry in enumerate(deleted, replica.next_deletion)]
+    next_deletion = replica.next_deletion + len(added)
+    points = tuple(sorted(points_of_log(entries).items()))
+    # A border between two partitions lies after the first timestamp of some flushes, and not of others.
+    for parts in {(points,), (points[:1], points[1:])}:
+        files = tuple(File(replica.next_version, next_deletion - 1, part) for part in parts if part)
+        yield Replica(
+            index, replica.files + files, (*replica.deletions, *added), replica.next_version + 1, next_deletion
+        )
+
+
+def merged(replica):
+    points = tuple(sorted(visible(replica.files, replica.deletions).items()))
+    version = max(file.version for file in replica.files)
+    return replica._replace(files=(File(version, replica.next_deletion - 1, points),) if points else (), deletions=())
+
+
+def ranges_of(files):
+    """The first and last time of each set of files whose times overlap."""
+    ranges = []
+    for file in sorted(files, key=lambda file: file.first):
+        if ranges and file.first <= ranges[-1][1]:
+            ranges[-1] = ranges[-1][0], max(ranges[-1][1], file.last)
+        else:
+            ranges.append((file.first, file.last))
+    return ranges
+
+
+class Model:
+    def __init__(self, without=None, *, entries=3):
+        self.rules = RULES.keys() - {without}
+        self.entries = entries
+
+    def steps(self, state):
+        for label, after in self._steps(state):
+            yield label, after, None
+
+    @staticmethod
+    def check(state):
+        for replica in (state.source, state.receiver):
+            if visible(replica.files, replica.deletions) != points_of_log(state.log[: replica.covered]):
+                return "a replica has other points than the log at its index"
+        return None
+
+    def _steps(self, state):
+        if state.phase == "log" and len(state.log) < self.entries:
+            for entry in (*(Write(*each) for each in WRITES), *(Deletion(*each) for each in DELETIONS)):
+                yield f"{entry} is logged", state._replace(log=(*state.log, entry))
+        elif state.phase == "log":
+            yield "the log is complete", state._replace(phase="source")
+        elif state.phase == "source":
+            yield from ((label, state._replace(source=after)) for label, after in self._jobs(state.source, state.log))
+            yield "the source makes an offer", state._replace(phase="receiver")
+        else:
+            jobs = self._jobs(state.receiver, state.log)
+            yield from ((label, state._replace(receiver=after)) for label, after in jobs)
+            if state.phase == "receiver":
+                for damaged in (None, *state.receiver.files):
+                    copy = self._copied(state.receiver, state.source, damaged)
+                    yield f"a copy, with damage in {damaged}", State(state.log, Replica(), copy, "copied")
+
+    @staticmethod
+    def _jobs(replica, log):
+        for index in range(replica.covered + 1, len(log) + 1):
+            yield from ((f"a flush up to {index}", after) for after in flushed(replica, log, index))
+        if len(replica.files) > 1 or (replica.files and replica.deletions):
+            yield "a merge", merged(replica)
+
+    def _checksum(self, files, deletions):
+        return visible(files, deletions if "key_has_deletions" in self.rules else ())
+
+    def _copied(self, own, source, damaged):
+        shift = own.next_deletion - 1
+        missed = [each._replace(number=each.number + shift) for each in source.deletions]
+        ranges = ranges_of(own.files + source.files)
+        if "whole_ranges" not in self.rules:
+            ranges = ranges_of(source.files)
+        files = []
+        deletions = list(own.deletions if "keeps_own_deletions" in self.rules else ())
+        for first, last in ranges:
+            ours = [file for file in own.files if first <= file.first <= last]
+            theirs = [file for file in source.files if first <= file.first <= last]
+            wanted = self._checksum(theirs, source.deletions)
+            clipped = [each._replace(first=max(first, each.first), last=min(last, each.last)) for each in missed]
+            after_missed = self._checksum(ours, [*own.deletions, *missed])
+            if damaged not in ours and self._is_equal(self._checksum(ours, own.deletions), wanted, first, last):
+                files += ours
+            elif damaged not in ours and missed and (after_missed == wanted or "confirms_missed" not in self.rules):
+                files += ours
+                deletions += clipped
+            else:
+                raised = shift if "raises_clean" in self.rules else 0
+                files += [file._replace(clean=file.clean + raised) for file in theirs]
+                deletions += clipped if "clips_deletions" in self.rules else missed
+            if "one_switch" not in self.rules:
+                rest = [file for file in own.files if file.first > last]
+                return own._replace(files=(*files, *rest), deletions=tuple(deletions))
+        next_version = max(own.next_version, source.next_version)
+        if "greatest_version" not in self.rules:
+            next_version = source.next_version
+        return Replica(source.covered, tuple(files), tuple(deletions), next_version, shift + source.next_deletion)
+
+    @staticmethod
+    def _is_equal(ours, theirs, first, last):
+        """A checksum is that of the points between the borders, even if a file reaches beyond them."""
+        return {time: value for time, value in ours.items() if first <= time <= last} == theirs

@@ -1,0 +1,23 @@
+"""The searched model of a copy that keeps files: what is written holds, and each rule that is left out is found."""
+
+import pytest
+
+from tests.models.explore import explore
+from tests.models.partial_copy import RULES, Model, State
+
+pytestmark = pytest.mark.slow
+
+
+def search(model):
+    return explore("", State(), model.steps, model.check)
+
+
+@pytest.mark.long
+def test_a_copy_gives_the_points_of_the_source_in_the_whole_state_space():
+    result = search(Model())
+    assert result.complete and {} == result.violations
+
+
+@pytest.mark.parametrize("rule", RULES)
+def test_a_rule_of_copies_left_out_is_found(rule):
+    assert search(Model(rule)).violations
