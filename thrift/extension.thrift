@@ -471,9 +471,16 @@ service DataExtension extends cluster.TSDataService {
   /**
    * Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
    * the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
-   * has committed. The member commits that, too, because it may have no leader without the caller.
+   * has committed. The member commits that, too, because it may have no leader without the caller. With `isPaged`, a
+   * cluster of format 9 leaves the files out, and the caller asks for them by `listPeriods`.
    */
-  binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed)
+  binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed, 4: bool isPaged)
+
+  /** From format 9 on: a page of the periods of an offer, with their checksums or files (payloads.md). */
+  binary listPeriods(1: binary request)
+
+  /** From format 9 on: a page of the periods that a replica has now, for a comparison with another (payloads.md). */
+  binary presentPeriods(1: cluster.Node header, 2: binary request)
 
   /** From format 5 on: what the node's replica has committed, or had when it was dropped. */
   CommittedHistory committedHistory(1: cluster.Node header)

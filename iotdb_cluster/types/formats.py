@@ -139,6 +139,7 @@ class Feature(Enum):
 
     PROGRESS_NOTES = FORMAT_9, "notes that a request advances"
     LINK_PROBES = FORMAT_9, "probes that fill a packet, and that tell whether a node copies files"
+    PERIOD_CHECKSUMS = FORMAT_9, "checksums of the history, and copies of only what differs"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

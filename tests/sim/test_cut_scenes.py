@@ -76,7 +76,7 @@ def test_a_move_goes_on_when_its_sources_get_room_to_cut_their_files():
     scene = flushed_scene()
     with ExitStack() as full_disks:
         for member in sources(scene):
-            full_disks.enter_context(patch.object(member.room, "spare_bytes", lambda: 0))
+            full_disks.enter_context(patch.object(member.room, "copy_room_bytes", lambda: 0))
         scene.alter(2)
         scene.run_ms(5_000)
         assert 1 == len(set(scene.bucket_owners()))

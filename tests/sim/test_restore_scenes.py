@@ -110,7 +110,9 @@ def test_a_restored_database_has_every_acknowledged_point(seed, tmp_path):
 
 def offer_without_the_newest_points(monkeypatch):
     offer_store = FileOffers.offer_store
-    monkeypatch.setattr(FileOffers, "offer_store", lambda self, at_least, deadline: offer_store(self, 1, deadline))
+    monkeypatch.setattr(
+        FileOffers, "offer_store", lambda self, at_least, *rest, **more: offer_store(self, 1, *rest, **more)
+    )
 
 
 def show_a_database_before_its_points(monkeypatch):

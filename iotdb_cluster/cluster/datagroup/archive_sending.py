@@ -6,23 +6,19 @@ from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Verdict
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.archive import ArchiveFile, EntryRun, LogArchive
-from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Node, NodeId, Term
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Node, Term
 
 log = structlog.get_logger()
 
 
 class Member(snapshots.Member, Protocol):
     context: Context
-
-    def transfer_watch(self, to: NodeId) -> OnProgress:
-        """Tells the core that the bytes of a call move."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,10 @@ from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
 from iotdb_cluster.errors import Busy, UnknownGroup
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.protocol.payloads.snapshots import encode_file_snapshot
+from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot, encode_file_snapshot
 from iotdb_cluster.storage.partition.moves import MoveRecord, MoveStep, Role
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
 
@@ -49,12 +50,15 @@ class FileOffers:
         self._sender.offer(self._member, snapshot)
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self._member.context.me)}
 
-    async def offer_store(self, at_least: LogIndex, deadline: Deadline) -> bytes:
-        """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot."""
+    async def offer_store(self, at_least: LogIndex, deadline: Deadline, *, is_paged: bool = False) -> bytes:
+        """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot.
+
+        `is_paged` says that the caller can ask for the files by `listPeriods`. Before format 9 it gets all of them.
+        """
         await self._member.flushing.flush_up_to(at_least, deadline)
-        snapshot = self._member.store.snapshot()
-        self._sender.offer(self._member, snapshot)
-        return self._sender.encoded(snapshot)
+        is_paged &= supports(self._member.cluster_format, Feature.PERIOD_CHECKSUMS)
+        _, image = self._sender.offer_store(self._member, is_paged=is_paged)
+        return encode_data_snapshot(image)
 
     def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
         """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""

@@ -86,8 +86,12 @@ class Flusher:
             self._flush(reason)
         elif self._is_fence_up():
             self._split_for_fence()
-        elif not self._member.installs and not self._reclaim():
+        elif not self._are_files_needed() and not self._reclaim():
             self._compact()
+
+    def _are_files_needed(self) -> bool:
+        """True while a follower may pull the files of an install in the log, or a copy counts on keeping files."""
+        return bool(self._member.installs) or self._member.store.history.is_copying
 
     def _update_store(self) -> None:
         """Tell the store the format and the planned moves, which decide how it writes its files."""
@@ -176,7 +180,8 @@ class Flusher:
 
     def _must_stop_compaction(self) -> bool:
         """For any thread."""
-        return self._is_fence_up() or self._member.room.has_no_spare_now()
+        member = self._member
+        return self._is_fence_up() or member.store.history.is_copying or member.room.has_no_spare_now()
 
     def request(self) -> None:
         """Flush after this turn, even if no limit is reached."""

@@ -125,7 +125,7 @@ class DataGroupMember(RaftMember):
         self.room = DiskRoom(context, self.group)
         self.log_keeper = LogKeeper(self, hooks.sender)
         self._archive_sender = ArchiveSender(self, self.log_keeper.archive, hooks.sender)
-        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.splits)
+        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, lambda: self.cluster_format, hooks.splits)
         self.moves = GroupMoveState(
             self,
             self.slots,
@@ -239,7 +239,7 @@ class DataGroupMember(RaftMember):
             if isinstance(change, GroupStep):
                 self.moves.apply(entry.id, change)
                 # The kind of an install entry does not show that it brings generations.
-                self._hooks.require_format(self._format())
+                self._hooks.require_format(self.cluster_format)
             else:
                 apply_change(self.store, self.slots, entry.id, change)
         except RequestError as outcome:
@@ -251,9 +251,10 @@ class DataGroupMember(RaftMember):
     @property
     def plan_kind(self) -> int:
         """The kind of entry for new plans. It names the format of the cluster."""
-        return PLAN_KINDS[self._format()]
+        return PLAN_KINDS[self.cluster_format]
 
-    def _format(self) -> int:
+    @property
+    def cluster_format(self) -> int:
         """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
         proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.slot_map.spread else 0
         if self.store.has_generations:

@@ -95,12 +95,25 @@ class Peers(Protocol):
         """Read a part of an offered file; empty at its end."""
 
     async def offer_store(
-        self, source: Node, group: GroupId, at_least: LogIndex, committed: CommittedHistory | None = None
+        self,
+        source: Node,
+        group: GroupId,
+        at_least: LogIndex,
+        committed: CommittedHistory | None = None,
+        *,
+        is_paged: bool = False,
     ) -> bytes:
         """Ask a member to offer all its files of a group, up to entry `at_least` or later.
 
-        `committed` is what this node has committed there. The member may not know that yet.
+        `committed` is what this node has committed there. The member may not know that yet. With `is_paged`, the
+        response may leave the files to `list_periods`.
         """
+
+    async def list_periods(self, source: Node, request: bytes) -> bytes:
+        """Send an encoded `PeriodsRequest` to the node of an offer. Needs `Feature.PERIOD_CHECKSUMS`."""
+
+    async def present_periods(self, of: Node, group: GroupId, request: bytes) -> bytes:
+        """Send an encoded `PresentRequest` to a member. Needs `Feature.PERIOD_CHECKSUMS`."""
 
     async def pull_move(
         self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None

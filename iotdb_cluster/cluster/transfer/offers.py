@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
+from iotdb_cluster.protocol.payloads.periods import PeriodsRequest, decode_message
+from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.types.disk import Disk
 
@@ -27,6 +30,9 @@ class Offer:
     ends_at_ms: int
     reads: int = 0
     has_ended: bool = False
+    history: OfferedHistory | None = None
+    """It lists the files to a caller that knows `number`."""
+    number: int = 0
 
 
 class OfferedFiles:
@@ -52,10 +58,12 @@ class OfferedFiles:
     def __len__(self) -> int:
         return len(self._offers)
 
-    def offer(self, paths: Iterable[str], release: Callable[[], None]) -> Offer:
+    def offer(
+        self, paths: Iterable[str], release: Callable[[], None], history: OfferedHistory | None = None, number: int = 0
+    ) -> Offer:
         """Allow reading these files. `release` is called once after the offer has ended."""
         self.expire()
-        offer = Offer(frozenset(paths), release, self._clock.now_ms() + self._idle_ms)
+        offer = Offer(frozenset(paths), release, self._clock.now_ms() + self._idle_ms, history=history, number=number)
         with self._guard:
             self._offers.append(offer)
             evicted = min(self._offers, key=_ends_at_ms) if len(self._offers) > OFFER_MAX_COUNT else None
@@ -87,7 +95,9 @@ class OfferedFiles:
         Raise `PathNotFound` if no offer has the file, and `FileDamaged` if these bytes are damaged.
         """
         self.expire()
-        offer = self._acquire(path)
+        offer = self._acquire(lambda each: path in each.paths)
+        if offer is None:
+            raise PathNotFound(f"this node does not offer the file {path[:200]!r}")
         try:
             # Some disks fail when seeking far beyond the end, and a failing disk stops the node.
             if offset >= self._disk.size(path):
@@ -102,6 +112,18 @@ class OfferedFiles:
                 self._note_damage(path, str(failure))
                 raise FileDamaged(f"{path}, offset {offset}: {failure}") from failure
             raise
+        finally:
+            self._release(offer)
+
+    def list_periods(self, request: bytes) -> bytes:
+        """Answer an encoded `PeriodsRequest`. Raise `PathNotFound` if its offer has ended."""
+        self.expire()
+        asked = decode_message(PeriodsRequest, request)
+        offer = self._acquire(lambda each: each.history is not None and each.number == asked.offer)
+        if offer is None or offer.history is None:
+            raise PathNotFound(f"the offer {asked.offer} of this node has ended")
+        try:
+            return encode_record(offer.history.page(asked))
         finally:
             self._release(offer)
 
@@ -125,15 +147,15 @@ class OfferedFiles:
                 self._note_damage(path, why)
                 raise FileDamaged(f"{path}: {why}")
 
-    def _acquire(self, path: str) -> Offer:
-        """Find an offer of this path and keep its files until `_release`."""
+    def _acquire(self, is_wanted: Callable[[Offer], bool]) -> Offer | None:
+        """Extend the wanted offers, and keep the files of one of them until `_release`."""
         ends_at_ms = self._clock.now_ms() + self._idle_ms
         with self._guard:
-            offers = [offer for offer in self._offers if path in offer.paths]
+            offers = list(filter(is_wanted, self._offers))
             for offer in offers:
                 offer.ends_at_ms = ends_at_ms
             if not offers:
-                raise PathNotFound(f"this node does not offer the file {path[:200]!r}")
+                return None
             offers[0].reads += 1
             return offers[0]
 

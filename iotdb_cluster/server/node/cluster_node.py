@@ -230,6 +230,7 @@ class ClusterNode:
             purge_waits_ms=self._controllers.loop.purges.waits_ms(self.context.clock.now_ms()),
             name_troubles=self._name_troubles(),
             snapshots=self._controllers.maker.hooks.receiver.reports(),
+            differences=self._controllers.repairs.history.reports(),
             failing_processes=self.failing_processes(),
             has_gateway=self.has_gateway(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),

@@ -98,6 +98,8 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "pullSnapshot": Method(service.pull_snapshot, MIRRORED),
         # the extension
         "offerStore": Method(service.offer_store, NODE),
+        "listPeriods": Method(service.list_periods, NODE),
+        "presentPeriods": Method(service.present_periods, NODE),
         "pullMove": Method(service.pull_move, NODE),
         "committedHistory": Method(service.committed_history, NODE),
         "nearlyFull": Method(service.nearly_full, NODE),

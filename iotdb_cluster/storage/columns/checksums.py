@@ -1,7 +1,8 @@
-"""Checksums of points. Two clusters compare them, so the result must never change.
+"""Checksums of points. Clusters and replicas compare them, so the results must never change.
 
 The checksum of some points is the sum of a 64-bit hash of each one's measurement, type, time and value. So it does
-not depend on their order, nor on the files and pages in which they lie.
+not depend on their order, nor on the files and pages in which they lie. A pipe has a checksum for each device or
+series. Replicas have one for all devices, so their hashes cover the device, too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,7 +14,9 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import DECIMALS, Values, native
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -46,10 +49,36 @@ def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
         yield from _digests(rows.devices, WHOLE_DEVICE, (*totals, rows.times[starts], rows.times[rows.ends - 1]))
 
 
+def checksum_of(rows: DeviceRows) -> Checksum:
+    """The checksum of all points of some rows, with their devices. No device may have two rows with one time."""
+    if not len(rows):
+        return Checksum()
+    devices = np.frombuffer(b"".join([_digest(device.encode()) for device in rows.devices]), "<u8")
+    row_hashes = _mixed(_mixed(rows.times.astype(np.uint64)) + devices.repeat(rows.counts))
+    if isinstance(rows.columns, SparseColumns):
+        hashes = _sparse_hashes(row_hashes, rows.columns)
+    else:
+        hashes = (_hashes(row_hashes, key, column) for key, column in rows.columns.items())
+    return sum((Checksum(0, int(each.sum(dtype=np.uint64))) for each in hashes), Checksum(rows.points))
+
+
+def _sparse_hashes(row_hashes: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
+    """The same hashes as those of `_hashes`, without a cell for each row and column."""
+    for data_type, cells in columns.cells.items():
+        salts = np.zeros(len(cells.names), np.uint64)
+        used = cells.used
+        salts[used] = np.array([_salt((cells.names[at], data_type)) for at in used], np.uint64)
+        hashes = bits_of_values(cells.values, data_type)
+        hashes += row_hashes[cells.rows] ^ salts[cells.columns]
+        yield _mixed(hashes)
+
+
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
     """Equal for equal values. NaN equals itself, and -0.0 differs from 0.0. A text is represented by a hash."""
     if data_type is DataType.TEXT:
-        return np.frombuffer(b"".join([_digest(text or b"") for text in values.tolist()]), "<u8").astype(np.uint64)
+        texts = values.tolist()
+        digests = {text: _digest(text or b"") for text in set(texts)}
+        return np.frombuffer(b"".join(map(digests.__getitem__, texts)), "<u8").astype(np.uint64)
     values = native(values, data_type)
     bits: Hashes = (values.view(f"u{values.itemsize}") if data_type in DECIMALS else values).astype(np.uint64)
     return bits

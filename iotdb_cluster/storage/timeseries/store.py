@@ -12,15 +12,19 @@ from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, mixed_files, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job, StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.install import InstallJob, InstallTask
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.storage.timeseries.jobs.opening import open_catalog, with_latest_indexes
+from iotdb_cluster.storage.timeseries.jobs.opening import (
+    damage_at_start,
+    open_catalog,
+    surviving_catalog,
+    with_latest_indexes,
+)
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.jobs.snapshots import (
-    InstallJob,
-    InstallTask,
     StoreSnapshot,
     restricted,
     snapshot_of,
@@ -49,6 +53,7 @@ from iotdb_cluster.storage.timeseries.schema.file import (
 )
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.store_history import StoreHistory, recent_deletions
 from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.storage.timeseries.store_reads import StoreReads
 from iotdb_cluster.storage.timeseries.store_space import StoreSpace
@@ -101,6 +106,7 @@ class GroupStore(StoreReads):
         self._needs_split = False
         self.space = StoreSpace(self._place, self._state, lambda: self._catalog)
         self._moves = StoreMoves(self._place)
+        self.history = StoreHistory(self._place, self._state, self._unpin)
 
     @classmethod
     def open(
@@ -120,6 +126,17 @@ class GroupStore(StoreReads):
         store._load()
         # This comes last, because a rescue may need the files that the manifest of a damaged store does not name.
         remove_leftovers(disk, directory, catalog.root, [*store._files, *catalog.other_paths])
+        return store
+
+    @classmethod
+    def open_damaged(cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
+        """Open a store that `open` has refused, for its repair. It serves only `snapshot` and `install`.
+
+        It has the files that its catalog names, or none if that is damaged. Open the directory again after the install.
+        """
+        place = StoreDirectory(disk, directory, settings)
+        store = cls(disk, directory, settings, submit, surviving_catalog(place))
+        store._place.health.damaged.update(damage_at_start(place, store._catalog))
         return store
 
     @property
@@ -319,6 +336,7 @@ class GroupStore(StoreReads):
                 context=context,
                 databases=tuple(database.bare_content() for database in owners.values()),
                 deletions=state.deletions.all(),
+                recent_deletions=recent_deletions(base, state.deletions.all()),
                 next_version=base.next_version + 1,
                 next_deletion=state.next_deletion,
                 next_created=state.schema.next_created,
@@ -562,14 +580,14 @@ class GroupStore(StoreReads):
         self._place.disk.remove_directory(self.stage_directory(name))
 
     def begin_install(self, received: Manifest, staged: Mapping[str, str]) -> InstallJob:
-        """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of each file to its path.
+        """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of files to their paths.
 
-        Until the job is finished, the store does not change and nothing may be applied. A damaged file raises
-        `MalformedInput` from `run` and `finish`, and the store stays as it is.
+        The other files of the snapshot are files of this store, which it keeps. Until the job is finished, the store
+        does not change and nothing may be applied. A damaged or missing file raises `MalformedInput` from `run` and
+        `finish`, and the store stays as it is.
         """
         self._check_idle()
-        next_file = max(self._manifest.next_file, received.next_file)
-        task = InstallTask(received, dict(staged), next_file, self._moves.ended)
+        task = InstallTask(received, staged, self._catalog, self._state.next_deletion, self._moves.ended)
         job = InstallJob(self._place, task, self._access, lambda: self._finish_install(task), self._end_job)
         self._job = job
         return job
@@ -671,6 +689,7 @@ class GroupStore(StoreReads):
 
     def drop(self) -> None:
         """Remove the whole directory. The store must not be used afterwards."""
+        self.history.close()
         self._place.disk.remove_directory(self._place.directory)
 
     def _load(self) -> None:

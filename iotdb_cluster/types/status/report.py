@@ -70,12 +70,29 @@ class MoveReport:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotReport:
-    """A snapshot of a data group that this node copies, or has last tried to copy."""
+    """A snapshot or a repair that this node copies, or has last tried to copy. Only the files that differ count."""
 
     total_bytes: int
     copied_bytes: int = 0
     has_failed: bool = False
     lacks_room: bool = False
+    compared_bytes: int = 0
+    """The own files that it has compared with the source's. Until that is done, `total_bytes` is 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class DifferenceReport:
+    """The replica of this node and that of `peer` had other points of a database after the same log entry."""
+
+    header: NodeId
+    peer: NodeId
+    database: str
+    first: int
+    last: int
+    """The first and the last time of all ranges that differ."""
+    own_points: int
+    peer_points: int
+    """The points of each replica in these ranges."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,6 +417,7 @@ class Report:
     """The look-ups of other nodes' names that are slow or fail, in words."""
     snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
     """By the header of the group."""
+    differences: tuple[DifferenceReport, ...] = ()
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
     """The part of `disk_free_bytes` that a file keeps for this node, so that `df` shows it as used."""

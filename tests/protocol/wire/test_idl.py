@@ -121,6 +121,7 @@ def test_other_fields_have_no_defaults() -> None:
 def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_of_the_data_port() -> None:
     shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
     queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
+    queries |= {"listPeriods", "presentPeriods"}
     queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory", "refusedWrites", "changedTimes"}
     changes = {"findPlace", "setReplicas", "resetPassword", "rejoin"}
     described_methods = {}
@@ -163,7 +164,7 @@ def test_a_header_is_the_only_argument_that_may_be_absent() -> None:
         for field in method.args.fields
         if not field.required
     }
-    later = {"bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes", "leftMs"}
+    later = {"isPaged", "bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes", "leftMs"}
     assert {"header", *later} == optional
 
 

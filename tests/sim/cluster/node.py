@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.cluster.controllers.repairs import repair
+from iotdb_cluster.cluster.controllers.repairs import history_checks, repair
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.runtime import Runtime, Steppable
@@ -42,6 +42,9 @@ from tests.sim.disk import SimDisk, SimulatedCrash
 
 repair.CHECK_AGAIN_MS = 2_000
 repair.START_FILES_AGAIN_MS = 4_000
+history_checks.ROUND_MS = 4_000
+history_checks.FIRST_COMPARISON_MS = 4_000
+history_checks.COMPARE_AGAIN_MS = 8_000
 
 TURN_US = 20
 """What a turn takes at least."""

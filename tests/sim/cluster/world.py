@@ -106,6 +106,9 @@ class World:
 
     subnet = "10.0.0"
 
+    may_replicas_differ = False
+    """True in a scene that changes the points of one replica."""
+
     def __init__(
         self, seed: str, show: Callable[[str], None] | None = None, adjust: Callable[[Knobs], Knobs] | None = None
     ) -> None:
@@ -692,6 +695,8 @@ class World:
             assert node.process is not None
             if node.node.cluster.state.start_of(node.node.context.me.identifier) != node.node.identity.start:
                 return f"the start of {node.place} is not known"
+            if (differences := node.node._controllers.repairs.history.reports()) and not self.may_replicas_differ:
+                self.violated(f"{node.place} has found that replicas differ: {differences}")
             if node.node.context.runtime.backlog or node.process.transport.backlog:
                 return f"{node.place} has something waiting"
         for node, member in self.members():

@@ -324,6 +324,6 @@ class World:
             snapshot = self.store.snapshot()
             named = {file.path for file in snapshot.files}
             self.store.release(snapshot)
-            left = set(self.disk.files) - named - {"data/7/manifest"}
+            left = set(self.disk.files) - named - {"data/7/manifest", "data/7/checksums"}
             left -= {f"data/7/{page.name}" for page in self.store._catalog.page_files.values()}
             assert all(name.startswith("data/7/schema-") for name in left) and len(left) <= 1

@@ -40,4 +40,8 @@ def progress_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
     if snapshot.has_failed:
         leader = survey.addresses_of([view.leader])
         return f"its copy of {name} has failed, and is repeated (see 'snapshot_not_taken' in the log of {leader})"
+    if snapshot.compared_bytes and not snapshot.total_bytes:
+        return (
+            f"it looks for what it lacks of {name}, and has compared {snapshot.compared_bytes // MIB} MB of its files"
+        )
     return f"it has copied {snapshot.copied_bytes // MIB} of {ceil(snapshot.total_bytes / MIB)} MB of {name}"

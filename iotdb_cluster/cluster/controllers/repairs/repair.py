@@ -1,4 +1,4 @@
-"""Finds damaged files, and repairs their data groups: the content is pulled again from another member.
+"""Finds damaged files, and repairs their data groups: what differs from another member is fetched from it.
 
 The log of such a group is intact, with term, vote and all acknowledged entries. Only the flushed content is missing,
 and it is the same on every member that has applied it. A replica that could be opened stays in use until everything is
@@ -7,29 +7,30 @@ pulled. One that could not does not vote, acknowledge or serve until then.
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs.file_checks import checked_blocks
+from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import last_install
-from iotdb_cluster.cluster.datagroup.snapshots import discarding_damage, pull_snapshot
+from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.errors import Busy, Corruption, DiskNearlyFull, MalformedInput, RequestError, UnknownGroup
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.errors import Busy, Corruption, FileDamaged, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending, backoff_ms, pause
-from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
-from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
 log = structlog.get_logger()
@@ -96,6 +97,7 @@ class RepairController:
         self._groups = groups
         self._maker = maker
         self._start_files = start_files
+        self.history = HistoryChecks(context, groups)
         self._damaged: dict[GroupId, DamagedGroup] = {}
         self._hopeless: set[str] = set()
         """Damaged files of which there is no other copy. Each is logged once."""
@@ -135,6 +137,7 @@ class RepairController:
             await self._start_files.rewrite()
             self._look_for_damage()
             await self._repair_all()
+            await self.history.step(lambda: end.done)
             is_reading = next(blocks, False)
             if not is_reading and clock.now_ms() - begun_at_ms >= CHECK_AGAIN_MS:
                 blocks = checked_blocks(self._context, self._groups)
@@ -193,50 +196,59 @@ class RepairController:
                 await self._repair(source, group)
             except RequestError as error:
                 log.info("data_group_not_repaired_yet", group=group, source=str(source), reason=str(error))
-                if isinstance(error, DiskNearlyFull):
-                    self._remove_pulled(group, kept=source)
                 if isinstance(error, NotClosed):
                     return False
             if group not in self._damaged:
                 return True
         return False
 
-    def _remove_pulled(self, group: GroupId, kept: Node) -> None:
-        """Remove what was pulled from other members, because it takes the room for this one's files."""
-        directory = f"{PULLED_DIRECTORY}/{group}"
-        for name in self._context.disk.list_directory(directory):
-            if name != str(kept.identifier):
-                self._context.disk.remove_directory(f"{directory}/{name}")
-
     async def _repair(self, source: Node, group: GroupId) -> None:
-        """Pull and check all files before replacing the damaged ones. After a crash, the repair starts again."""
+        """Fetch and check all files that differ before replacing any. After a crash, the repair goes on with them."""
         context = self._context
-        recovered = await context.runtime.run_in_turn(lambda: self._log(group))
-        at_least = _needed_index(recovered)
-        names_commits = supports(context.runtime.journal.format, Feature.COMMITS_FOR_REPAIRS)
-        data = await context.peers.offer_store(
-            source, group, at_least, committed_in(recovered) if names_commits else None
-        )
-        image = decode_data_snapshot(data)
-        manifest = decode_snapshot(image.extension)
-        if manifest.covered != EntryId(image.last_term, image.last_index) or image.last_index < at_least:
-            raise MalformedInput(
-                f"{source} offers the content of entry {manifest.covered}, at least {at_least} is needed"
-            )
+        offer = await self._offer_of(source, group)
+        covered = offer.manifest.covered.index
         await self._check_source(source, group)
         member = self._groups.get(group)
         if member is not None:
-            member.log_keeper.needed_from = image.last_index
-        # Members have different files, so what was pulled from another one stays until the repair is over.
-        directory = f"{PULLED_DIRECTORY}/{group}/{source.identifier}"
-        staged = await pull_snapshot(context, group, image, manifest, directory)
-        await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(manifest.format))
-        await self._close_replica(group, image.last_index)
-        store = self._store_without_damage(group)
-        with discarding_damage(context, manifest, staged):
-            store.install(manifest, staged)
+            member.log_keeper.needed_from = covered
+        store = self._store_of(group)
+        report = partial(self._maker.hooks.receiver.note_copy, group)
+        async with StoreCopy(context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report).staged() as result:
+            await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
+            await self._close_replica(group, covered)
+            self._set_aside(self._damaged[group].damage.path)
+            store.install(result.manifest, result.staged)
+        if self._damaged[group].store is None:
+            store = self._opened_again(group)
         await context.runtime.run_in_turn(lambda: self._add(group, store))
-        log.info("data_group_repaired", group=group, source=str(source), index=image.last_index)
+        log.info("data_group_repaired", group=group, source=str(source), index=covered)
+
+    async def _offer_of(self, source: Node, group: GroupId) -> RemoteHistory:
+        context = self._context
+        recovered = await context.runtime.run_in_turn(lambda: self._log(group))
+        at_least = _needed_index(recovered)
+        member = self._groups.get(group)
+        if member is not None:
+            # An older offer would lack deletions that the files here have applied, so all of them might differ.
+            at_least = max(at_least, member.store.covered.index)
+        own_format = context.runtime.journal.format
+        committed = committed_in(recovered) if supports(own_format, Feature.COMMITS_FOR_REPAIRS) else None
+        data = await context.peers.offer_store(source, group, at_least, committed, is_paged=True)
+        offer = RemoteHistory.of(data, context.peers.list_periods)
+        if offer.manifest.covered.index < at_least:
+            raise MalformedInput(
+                f"{source} offers the content of entry {offer.manifest.covered}, at least {at_least} is needed"
+            )
+        return offer
+
+    def _store_of(self, group: GroupId) -> GroupStore:
+        """The store whose intact files a repair keeps. Raise `UnknownGroup` if its replica was dropped meanwhile."""
+        member, damaged = self._groups.get(group), self._damaged[group]
+        if member is not None:
+            return member.store
+        if damaged.recovered is None:
+            raise UnknownGroup("this node has left the group")
+        return damaged.store or self._maker.open_damaged_store(store_directory(NodeId(group)))
 
     async def _check_source(self, source: Node, group: GroupId) -> None:
         """Raise a `RequestError` if the source has lost committed entries. Its files would replace them in this log."""
@@ -290,21 +302,23 @@ class RepairController:
         member.slots.states = GroupSlots()
         return True
 
-    def _store_without_damage(self, group: GroupId) -> GroupStore:
-        """Keep the damaged file in another directory. Return the store to fill."""
-        disk, damaged, directory = self._context.disk, self._damaged[group], store_directory(NodeId(group))
-        path = damaged.damage.path
-        if disk.exists(path):
-            disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
-        if damaged.store is not None:
-            return damaged.store
-        disk.remove_directory(directory)
-        return self._maker.open_store(directory)
+    def _set_aside(self, path: str) -> None:
+        if self._context.disk.exists(path):
+            self._context.disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
+
+    def _opened_again(self, group: GroupId) -> GroupStore:
+        """Open a repaired store as a start would. That may find damage in a kept file, which needs another repair."""
+        try:
+            return self._maker.open_store(store_directory(NodeId(group)))
+        except Corruption as damage:
+            self._damaged[group].damage = damage
+            raise FileDamaged(str(damage)) from damage
 
     def _add(self, group: GroupId, store: GroupStore) -> None:
         header = self._context.address_book.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
         recovered = self._damaged.pop(group).recovered
         assert recovered is not None, "the replica was closed"
+        self._maker.hooks.receiver.forget(group)
         self._groups.add(self._maker.recovered_data_group(header, recovered, store))
         self._post_context()
 

@@ -127,10 +127,15 @@ class GroupMaker:
         )
 
     def open_store(self, directory: str, at_least: LogIndex = 0) -> GroupStore:
+        return GroupStore.open(self.context.disk, directory, self._settings_of_stores(), self.context.submit, at_least)
+
+    def open_damaged_store(self, directory: str) -> GroupStore:
+        return GroupStore.open_damaged(self.context.disk, directory, self._settings_of_stores(), self.context.submit)
+
+    def _settings_of_stores(self) -> StoreSettings:
         bootstrap = self.bootstrap()
         assert bootstrap is not None, "a node with a data group knows the bootstrap of its cluster"
-        settings = replace(self.store_settings, precision=bootstrap.precision)
-        return GroupStore.open(self.context.disk, directory, settings, self.context.submit, at_least)
+        return replace(self.store_settings, precision=bootstrap.precision)
 
     def clear_stores(self, manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> None:
         """Remove what unfinished jobs have left, before the log is opened. A flush may have used up the ballast.

@@ -221,12 +221,30 @@ class PeerCalls:
         return chunk
 
     async def offer_store(
-        self, source: Node, group: GroupId, at_least: LogIndex, committed: CommittedHistory | None = None
+        self,
+        source: Node,
+        group: GroupId,
+        at_least: LogIndex,
+        committed: CommittedHistory | None = None,
+        *,
+        is_paged: bool = False,
     ) -> bytes:
-        arguments = (self.header_of(group), at_least, None if committed is None else convert.history_struct(committed))
+        history = None if committed is None else convert.history_struct(committed)
+        arguments = (self.header_of(group), at_least, history, is_paged or None)
         timeout_ms = self._settings.snapshot_timeout_ms
         data: bytes = await self.transport.call(source, Port.DATA, "offerStore", arguments, timeout_ms)
         return data
+
+    async def list_periods(self, source: Node, request: bytes) -> bytes:
+        timeout_ms = self._settings.snapshot_timeout_ms
+        page: bytes = await self.transport.call(source, Port.DATA, "listPeriods", (request,), timeout_ms)
+        return page
+
+    async def present_periods(self, of: Node, group: GroupId, request: bytes) -> bytes:
+        arguments = (self.header_of(group), request)
+        timeout_ms = self._settings.connection_time_out_ms
+        page: bytes = await self.transport.call(of, Port.DATA, "presentPeriods", arguments, timeout_ms)
+        return page
 
     async def pull_move(
         self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None

@@ -5,6 +5,7 @@ from contextlib import closing
 from typing import Any
 
 from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
+from iotdb_cluster.cluster.datagroup.comparison import present_page
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.raft.events import CommitReported
 from iotdb_cluster.cluster.replication.runtime import unknown_group
@@ -12,6 +13,8 @@ from iotdb_cluster.cluster.replication.waiting import NotLeader
 from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, encode_batch
 from iotdb_cluster.protocol.payloads.filters import decode_filter
+from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
+from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.scalars import encode_value
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
@@ -107,13 +110,25 @@ class DataService(RaftService):
         return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
 
     async def offer_store(
-        self, header: structs.Node, at_least: int, committed: structs.CommittedHistory | None, caller: Caller
+        self,
+        header: structs.Node,
+        at_least: int,
+        committed: structs.CommittedHistory | None,
+        is_paged: bool | None,
+        caller: Caller,
     ) -> bytes:
         """All data of a group that this member has applied, to repair another member."""
         member = self._member_here(header)
         if committed is not None:
             self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
-        return await member.offers.offer_store(at_least, self._read_deadline())
+        return await member.offers.offer_store(at_least, self._read_deadline(), is_paged=bool(is_paged))
+
+    def list_periods(self, request: bytes, caller: Caller) -> bytes:
+        return self._parts.offered_files.list_periods(request)
+
+    async def present_periods(self, header: structs.Node, request: bytes, caller: Caller) -> bytes:
+        asked = decode_message(PresentRequest, request)
+        return encode_record(await present_page(self._member_here(header), asked, self._read_deadline()))
 
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller

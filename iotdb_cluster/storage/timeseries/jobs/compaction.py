@@ -1,14 +1,13 @@
 """Compaction: merges or splits files of a database, and drops deleted and replaced points."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import product
 
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, pieces_of
 from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, Span, spans_left
@@ -32,7 +31,6 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_f
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import series_path
 
 _FOOTERS_BYTES = 64 << 20
@@ -174,7 +172,7 @@ class CompactionJob(Job):
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
             deletions, row_target = self._root.deletions, settings.rows_per_row_group_with(len(signature))
-            if _are_wide(files, len(signature), settings):
+            if are_wide(files, len(signature), settings):
                 merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
                 return merge.row_groups(signature, row_target, max(1, settings.piece_cells // row_target))
             sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
@@ -193,11 +191,3 @@ class CompactionJob(Job):
         self._task.written.clear()
         begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"
         self._place.disk.remove(begun + TEMPORARY_SUFFIX)
-
-
-def _are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
-    """True if a new row group is larger than a piece, unless most rows are sparse and so take little memory."""
-    if settings.rows_per_row_group_with(columns) == settings.rows_per_piece_with(columns):
-        return False
-    dense_cells = sum([file.rows * len(index.types) for file, index in files if not index.is_sparse])
-    return not is_sparse(dense_cells, sum([file.rows for file, _ in files]), columns)

@@ -9,12 +9,14 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 
 _MAPPED_BYTES = 2 << 20
 """What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
@@ -61,6 +63,14 @@ def _row_groups_with(source: Indexed, span: Span, devices: frozenset[str] | None
         _, first, last = index.extent_of(row_group)
         if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
             yield row_group
+
+
+def are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
+    """True if a new row group is larger than a piece, unless most rows are sparse and so take little memory."""
+    if settings.rows_per_row_group_with(columns) == settings.rows_per_piece_with(columns):
+        return False
+    dense_cells = sum([file.rows * len(index.types) for file, index in files if not index.is_sparse])
+    return not is_sparse(dense_cells, sum([file.rows for file, _ in files]), columns)
 
 
 @dataclass(frozen=True, slots=True)

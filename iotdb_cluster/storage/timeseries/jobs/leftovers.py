@@ -12,6 +12,9 @@ from iotdb_cluster.types.paths import nodes_of
 STAGED_DIRECTORY = "staged"
 """The directory for files of other members until they are installed. No database has this name."""
 
+CHECKSUMS_FILE = "checksums"
+"""See `history/checksum_cache.py`."""
+
 
 def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Iterable[str] = ()) -> None:
     """Remove all files and directories that neither the manifest nor a running move needs.
@@ -20,7 +23,7 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
     """
     named = {*manifest.paths, *more}
     kept_directories = {database.path for database in manifest.databases}
-    kept_names = {MANIFEST_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
+    kept_names = {MANIFEST_FILE, CHECKSUMS_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
     moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)
     for name in disk.list_directory(directory):
         if name in kept_names:

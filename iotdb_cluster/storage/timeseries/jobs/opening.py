@@ -1,14 +1,15 @@
 """What a start reads of a store: the catalog, the list of its directory, and the footers of the latest files."""
 
+from dataclasses import replace
 from itertools import islice
 
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.timeseries.jobs.check import current_list, data_files_in
+from iotdb_cluster.storage.timeseries.jobs.check import current_list, data_files_in, file_number
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
-from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess, verified_index
 from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
@@ -34,15 +35,9 @@ def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Cat
 
     Raise `Corruption` if one of their footers is damaged. The other files are verified when they are first read.
     """
-    latest = [
-        file
-        for files in catalog.file_sets.values()
-        for file in islice((file for page in reversed(files.pages) for file in reversed(page.files)), count)
-    ]
-    latest.sort(key=lambda file: file.max_time, reverse=True)
     incomplete: dict[str, list[tuple[DataFile, DataFile]]] = {}
     root = catalog.root
-    for file in latest[:count]:
+    for file in _latest_files(catalog, count):
         index = verified_index(access.opened.disk, access.opened.directory, file)
         access.keep_index(file, index)
         if not file.is_surveyed:
@@ -53,3 +48,41 @@ def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Cat
         old, new = zip(*pairs, strict=True)
         catalog = catalog.with_files(database, catalog.file_sets[database].replaced(old, new, None))
     return catalog
+
+
+def _latest_files(catalog: Catalog, count: int) -> list[DataFile]:
+    latest = [
+        file
+        for files in catalog.file_sets.values()
+        for file in islice((file for page in reversed(files.pages) for file in reversed(page.files)), count)
+    ]
+    latest.sort(key=lambda file: file.max_time, reverse=True)
+    return latest[:count]
+
+
+def surviving_catalog(place: StoreDirectory) -> Catalog:
+    """What a damaged store says about its files. It may be outdated, so it must not decide which files are removed."""
+    disk, directory = place.disk, place.directory
+    try:
+        stored = load_stored(disk, directory, place.settings)
+    except Corruption:
+        stored = None
+    if stored is None or (isinstance(stored, Manifest) and stored.version != MANIFEST_VERSION):
+        stored = Manifest()
+    catalog = Catalog.of(stored, place.settings) if isinstance(stored, Manifest) else stored
+    last_file = max(map(file_number, data_files_in(disk, directory)), default=0)
+    return replace(catalog, root=replace(catalog.root, next_file=max(catalog.root.next_file, last_file + 1)))
+
+
+def damage_at_start(place: StoreDirectory, catalog: Catalog) -> dict[str, Corruption]:
+    """All data files that would keep a store from opening, by their paths in its directory."""
+    disk, directory = place.disk, place.directory
+    present = set(data_files_in(disk, directory))
+    missing = [file for file in catalog.files if file.directory_path not in present]
+    damage: dict[str, Corruption] = {}
+    for file in [*missing, *_latest_files(catalog, place.settings.start_files)]:
+        try:
+            verified_index(disk, directory, file)
+        except Corruption as error:
+            damage[file.directory_path] = error
+    return damage

@@ -137,6 +137,11 @@ class Manifest:
     version: int = MANIFEST_VERSION
     format: int = FORMAT_2
     """A format that the cluster had reached when it was written. It is stored from format 4 on."""
+    recent_deletions: tuple[Deletion, ...] = ()
+    """The latest deletions, even if no file needs them any more. They hide nothing, and are stored from format 9 on.
+
+    A replica that has missed one can apply it to its own files, instead of fetching all files that it has changed.
+    """
 
     @property
     def files(self) -> tuple[DataFile, ...]:
@@ -166,9 +171,11 @@ class Manifest:
             "covered": [self.covered.term, self.covered.index],
             "context": base64.b64encode(self.context).decode("ascii"),
             "next": [self.next_file, self.next_version, self.next_deletion, self.next_created],
-            "deletions": [_deletion_json(deletion) for deletion in self.deletions],
+            "deletions": [deletion_json(deletion) for deletion in self.deletions],
             "ended_moves": list(self.ended_moves),
         }
+        if self.recent_deletions and supports(self.format, Feature.PERIOD_CHECKSUMS):
+            fixed["recent_deletions"] = [deletion_json(deletion) for deletion in self.recent_deletions]
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
@@ -280,6 +287,7 @@ def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
         schema=_schema(found["schema"]) if "schema" in found else None,
         version=version,
         format=whole_number(found.get("format", FORMAT_2)),
+        recent_deletions=tuple(_deletion(entry, version) for entry in found.get("recent_deletions", ())),
     )
 
 
@@ -345,7 +353,7 @@ def _schema(entry: list[Any]) -> SchemaMark:
     return SchemaMark(_text(name), whole_number(size), whole_number(crc32), whole_number(compact_bytes))
 
 
-def _deletion_json(deletion: Deletion) -> list[Any]:
+def deletion_json(deletion: Deletion) -> list[Any]:
     entry: list[Any] = [deletion.number, deletion.path, deletion.until]
     buckets = None if deletion.buckets is None else sorted(deletion.buckets)
     if deletion.exceptions:

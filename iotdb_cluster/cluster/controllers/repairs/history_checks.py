@@ -1,0 +1,202 @@
+"""Gives settled history its checksums in the background, and compares them with those of the other replicas.
+
+A copy computes a checksum that it needs and lacks. So nothing depends on this work but the speed of a later copy, and
+the time until replicas that differ show in `status` (docs/internals/storage.md, "Periods and their checksums").
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import product
+
+import structlog
+
+from iotdb_cluster.cluster.datagroup.comparison import Difference, differences_from
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import Busy, FileDamaged, RequestError
+from iotdb_cluster.storage.timeseries.history.periods import deletions_of
+from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.status.report import DifferenceReport
+
+log = structlog.get_logger()
+
+ROUND_MS = 300_000
+"""A period gets its checksum one to two rounds after its files have last changed."""
+
+STEP_MS = 250
+"""A step begins no further period after this time, so that repairs need not wait."""
+
+READ_SHARE = 20
+"""On average, checksums are computed for one part in so many of the time."""
+
+FIRST_COMPARISON_MS = 900_000
+"""The time from a start to the first comparison, and from one that has found a difference or has failed to the next."""
+
+COMPARE_AGAIN_MS = 6 * 3_600_000
+
+LOGGED_RANGES = 10
+
+KEYS_PER_FILE = 8
+"""With more saved checksums than this for each data file, most of them belong to files that are gone."""
+
+
+class _Stopped(Exception):
+    """The node stops, or has closed the replica."""
+
+
+@dataclass(slots=True)
+class _Replica:
+    compare_at_ms: int
+    databases: dict[str, SettledPeriods] = field(default_factory=dict)
+    unread: list[str] = field(default_factory=list)
+    """The databases that the present round has yet to look at."""
+    differences: dict[tuple[NodeId, str], DifferenceReport] = field(default_factory=dict)
+    """By peer and database. It is replaced as a whole, because other threads read it."""
+
+
+class HistoryChecks:
+    """The thread of the repairs calls `step`. A replica without others, or before format 9, is left alone."""
+
+    def __init__(self, context: Context, groups: DataGroups) -> None:
+        self._context = context
+        self._groups = groups
+        self._replicas: dict[DataGroupMember, _Replica] = {}
+        self._round_at_ms = 0
+        self._read_at_ms = 0
+
+    def reports(self) -> tuple[DifferenceReport, ...]:
+        """For any thread."""
+        replicas = [replica for member, replica in self._replicas.items() if not member.is_closed]
+        return tuple(report for replica in replicas for _, report in sorted(replica.differences.items()))
+
+    async def step(self, is_stopping: Callable[[], bool]) -> None:
+        clock = self._context.clock
+        if clock.now_ms() >= self._round_at_ms:
+            self._round_at_ms = clock.now_ms() + ROUND_MS
+            self._begin_round()
+        if clock.now_ms() >= self._read_at_ms:
+            begun_ms = clock.now_ms()
+            self._read_until(begun_ms + STEP_MS, is_stopping)
+            self._read_at_ms = begun_ms + READ_SHARE * (clock.now_ms() - begun_ms)
+        for member, replica in self._replicas.items():
+            if clock.now_ms() >= replica.compare_at_ms and not member.is_closed and not is_stopping():
+                await self._compare(member, replica, is_stopping)
+
+    def _begin_round(self) -> None:
+        compare_at_ms = self._context.clock.now_ms() + FIRST_COMPARISON_MS
+        members = [each for each in self._groups if supports(each.cluster_format, Feature.PERIOD_CHECKSUMS)]
+        self._replicas = {
+            member: self._replicas.get(member) or _Replica(compare_at_ms)
+            for member in members
+            if self._peers_of(member)
+        }
+        for member, replica in self._replicas.items():
+            history = member.store.history
+            present = [database for path in member.store.databases() if (database := history.present(path))]
+            known = replica.databases
+            replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
+            for database in present:
+                replica.databases[database.owner.path].begin_round(database.files)
+            replica.unread = sorted(replica.databases)
+            file_count = sum(len(page.files) for database in present for page in database.files.pages)
+            # A copy has saved the checksums of files that are not part of the store yet.
+            if not history.is_copying and len(history.cache) > KEYS_PER_FILE * file_count:
+                _forget_outdated(member)
+            history.cache.save(member.room.copy_room_bytes())
+
+    def _peers_of(self, member: DataGroupMember) -> list[NodeId]:
+        membership = member.raft.membership
+        return [] if membership is None else sorted(membership.all_voters - {self._context.me.identifier})
+
+    def _read_until(self, until_ms: int, is_stopping: Callable[[], bool]) -> None:
+        for member, replica in self._replicas.items():
+            had_work = bool(replica.unread)
+            while replica.unread and self._has_read(member, replica, until_ms, is_stopping):
+                replica.unread.pop()
+            if replica.unread:
+                return
+            if had_work and not member.is_closed:
+                member.store.history.cache.save(member.room.copy_room_bytes())
+
+    def _has_read(
+        self, member: DataGroupMember, replica: _Replica, until_ms: int, is_stopping: Callable[[], bool]
+    ) -> bool:
+        """Compute the checksums that the last unread database lacks. False if the time is over before that."""
+        path, history = replica.unread[-1], member.store.history
+
+        def check_stop() -> None:
+            if member.is_closed or is_stopping():
+                raise _Stopped
+
+        if member.is_closed:
+            return True
+        with history.pinned(path) as present:
+            if present is None:
+                return True
+            checksums = history.checksums_of(path, present.widened)
+            deletions = deletions_of(path, present.all_deletions)
+            for period in replica.databases[path].unknown(present.files, deletions, checksums):
+                try:
+                    checksums.computed(period, check_stop)
+                except FileDamaged:
+                    continue  # the store has noted the damage, and its repair follows
+                except _Stopped:
+                    return True
+                if self._context.clock.now_ms() >= until_ms:
+                    return False
+        return True
+
+    async def _compare(self, member: DataGroupMember, replica: _Replica, is_stopping: Callable[[], bool]) -> None:
+        """A difference stays in the reports until a comparison with the same member finds none."""
+        identifiers, databases = self._peers_of(member), member.store.databases()
+        known = replica.differences
+        found = {key: report for key, report in known.items() if key[0] in identifiers and key[1] in databases}
+        unreachable: set[NodeId] = set()
+        is_complete = True
+        for identifier, database in product(identifiers, databases):
+            peer = self._context.address_book.find(identifier)
+            if peer is None or identifier in unreachable or is_stopping():
+                continue
+            try:
+                differences = await differences_from(peer, member, database)
+            except RequestError as error:
+                # `status` shows a member that is off or behind.
+                log.debug("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
+                is_complete = False
+                if not isinstance(error, Busy):
+                    unreachable.add(identifier)
+                continue
+            found.pop((identifier, database), None)
+            if differences:
+                found[identifier, database] = _report(member, identifier, database, differences)
+            if differences and (identifier, database) not in known:
+                ranges = [(each.first, each.last) for each in differences[:LOGGED_RANGES]]
+                log.error("replicas_differ", group=member.group, peer=str(peer), database=database, times=ranges)
+        replica.differences = found
+        pause_ms = COMPARE_AGAIN_MS if is_complete and not found else FIRST_COMPARISON_MS
+        replica.compare_at_ms = self._context.clock.now_ms() + pause_ms
+        if found and not member.is_closed:
+            member.store.history.cache.save(member.room.copy_room_bytes())
+
+
+def _report(member: DataGroupMember, peer: NodeId, database: str, differences: list[Difference]) -> DifferenceReport:
+    own_points = sum(each.own.points for each in differences)
+    peer_points = sum(each.other.points for each in differences)
+    first, last = differences[0].first, differences[-1].last
+    return DifferenceReport(NodeId(member.group), peer, database, first, last, own_points, peer_points)
+
+
+def _forget_outdated(member: DataGroupMember) -> None:
+    history = member.store.history
+    keys: set[bytes] = set()
+    for path in member.store.databases():
+        present = history.present(path)
+        if present is not None:
+            checksums = history.checksums_of(path, present.widened)
+            for period in present.periods_from(LEAST_TIME):
+                keys |= checksums.keys(period)
+    history.cache.keep_only(keys)

@@ -1,0 +1,219 @@
+"""Brings the content of another replica beside the own store, for a snapshot or a repair.
+
+Only what differs is fetched (docs/internals/storage.md, "Copies"). The store itself does not change here: the caller
+installs the result, which switches everything at once.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
+from iotdb_cluster.cluster.transfer.pull import (
+    PULL_BYTES,
+    ArrivedDamaged,
+    RateLimit,
+    SpaceLimit,
+    pull_file,
+)
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.cluster.transfer.staging import StagingArea
+from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, RequestError
+from iotdb_cluster.pending import pause
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
+from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
+from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.status.report import SnapshotReport
+
+log = structlog.get_logger()
+
+JOB_WAIT_MS = 10_000
+"""How long a copy waits for a running job of the store. A compaction stops soon, because the copy asks it to."""
+
+JOB_POLL_MS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class StagedCopy:
+    """The arguments of `GroupStore.begin_install`."""
+
+    manifest: Manifest
+    staged: Mapping[str, str]
+
+
+class StoreCopy:
+    """One attempt to copy an offer. The next attempt goes on with the files in `directory`, whatever its source.
+
+    `report` is called with the progress, and with the reason of a failure. `granted_bytes` may be used on a full disk,
+    if the copy frees more than it needs.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        group: GroupId,
+        store: GroupStore,
+        offer: RemoteHistory,
+        directory: str,
+        report: Callable[[SnapshotReport], None],
+        granted_bytes: Callable[[], int] = lambda: 0,
+    ) -> None:
+        self._context = context
+        self._group = group
+        self._store = store
+        self._offer = offer
+        self._staging = StagingArea(context.disk, directory)
+        self._report = report
+        self._granted_bytes = granted_bytes
+        self._progress = SnapshotReport(0)
+        self._checksums = {
+            database.path: store.history.checksums_of(database.path, database.widened)
+            for database in offer.manifest.databases
+        }
+        """They use the schema of the offer, because that is how the kept files will be read."""
+
+    @asynccontextmanager
+    async def staged(self) -> AsyncIterator[StagedCopy]:
+        """Fetch what differs. The body installs the result, and the store keeps its files until then."""
+        with self._store.history.copying():
+            await self._wait_for_job()
+            own = self._store.snapshot(with_series=False)
+            in_staging: list[DataFile] = []
+            try:
+                self._note(SnapshotReport(0))
+                plan = await plan_copy(self._offer, self._holdings(own.manifest))
+                own_paths = {file.directory_path for file in own.manifest.files}
+                files = [file for file in plan.manifest.files if file.directory_path not in own_paths]
+                await self._fetch(plan, files, own.manifest)
+                in_staging = files
+                yield StagedCopy(plan.manifest, {file.directory_path: self._staging.path_of(file) for file in files})
+            except RequestError as error:
+                if isinstance(error, MalformedInput):
+                    self._staging.discard_damaged(in_staging)
+                self._note(replace(self._progress, has_failed=True, lacks_room=isinstance(error, DiskNearlyFull)))
+                raise
+            finally:
+                self._store.release(own)
+                if self._offer.has_checksums:
+                    self._store.history.cache.save(self._spare_bytes())
+
+    async def _wait_for_job(self) -> None:
+        clock = self._context.clock
+        deadline = Deadline.after(clock, JOB_WAIT_MS)
+        while self._store.is_busy and not deadline.has_passed(clock.now_ms()):
+            await pause(Deadline.after(clock, JOB_POLL_MS))
+
+    def _holdings(self, own: Manifest) -> dict[str, list[Holding]]:
+        """The store's own files, then those that earlier attempts have fetched from other members."""
+        history, source = self._store.history, self._offer.node
+        offered = {database.path: database for database in self._offer.manifest.databases}
+        holdings: dict[str, list[Holding]] = {path: [] for path in offered}
+        for database in own.databases:
+            if database.path in offered and database.generation == offered[database.path].generation:
+                holdings[database.path].append(self._holding(database, own, self._checksums[database.path]))
+        for record in self._staging.from_other_sources(None if source is None else source.identifier):
+            for database in record.databases:
+                if database.path in offered:
+                    widened = offered[database.path].widened
+                    checksums = history.staged_checksums_of(self._staging.directory, database.path, widened)
+                    holdings[database.path].append(self._holding(database, record, checksums))
+        return holdings
+
+    def _holding(self, database: DatabaseContent, manifest: Manifest, checksums: PeriodChecksums) -> Holding:
+        checksum_of = partial(self._checksum, checksums)
+        return Holding(database.files, manifest.deletions, checksum_of, checksums.damaged, manifest.recent_deletions)
+
+    def _checksum(self, checksums: PeriodChecksums, period: Period) -> Checksum | None:
+        try:
+            checksum = checksums.computed(period)
+        except FileDamaged:
+            self._staging.discard_damaged(period.files)
+            return None
+        self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
+        return checksum
+
+    async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> None:
+        """Make the files durable and verified that the store lacks."""
+        context, source, fetched = self._context, self._offer.node, plan.fetched
+        self._staging.remove_all_but(in_staging)
+        total_bytes = sum(file.size for file in fetched)
+        missing_bytes = self._staging.missing_bytes(fetched)
+        self._note(replace(self._progress, total_bytes=total_bytes, copied_bytes=total_bytes - missing_bytes))
+        frees_space = sum(file.size for file in plan.manifest.files) < sum(file.size for file in own.files)
+        space_limit = self._space_limit(missing_bytes, frees_space=frees_space)
+        for path, periods in plan.periods.items():
+            for period, checksum in periods:
+                if checksum is not None:
+                    self._checksums[path].remember(period, checksum)
+        for file in self._disputed_files(own, plan.manifest):
+            await self._keep_aside(file, space_limit)
+        if source is None or not fetched:
+            return
+        self._staging.note_source(source.identifier, plan.manifest, fetched)
+        rate_limit = RateLimit(context.clock, context.settings.slot_move_mb_per_second)
+        for file in fetched:
+            read = space_limit.applied_to(rate_limit.applied_to(partial(self._read, source, plan, file)))
+            await pull_file(context.disk, file, self._staging.path_of(file), read)
+
+    async def _read(self, source: Node, plan: CopyPlan, file: DataFile, offset: int) -> bytes:
+        path, timeout_ms = plan.sources[file.directory_path], self._context.settings.connection_time_out_ms
+        chunk = await self._context.peers.read_file(source, self._group, path, offset, PULL_BYTES, timeout_ms)
+        self._note(replace(self._progress, copied_bytes=self._progress.copied_bytes + len(chunk)))
+        return chunk
+
+    def _spare_bytes(self) -> int:
+        return self._context.disk.free_bytes() - copy_floor_bytes(self._context)
+
+    def _space_limit(self, needed_bytes: int, *, frees_space: bool) -> SpaceLimit:
+        """Raise `DiskNearlyFull` unless so many bytes fit. After deletions, a copy is the way out of a full disk."""
+        disk = self._context.disk
+        usable_bytes = max(self._spare_bytes(), self._granted_bytes() if frees_space else 0)
+        if needed_bytes > usable_bytes:
+            raise DiskNearlyFull(
+                f"a copy needs {-(-needed_bytes // MIB)} MB more, "
+                f"but only {usable_bytes // MIB} MB may be used: make room"
+            )
+        return SpaceLimit(disk, disk.free_bytes() - usable_bytes)
+
+    def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
+        """The intact files that the copy replaces, although a comparison has found that replicas disagree on them."""
+        kept = {file.directory_path for file in after.files}
+        for database in own.databases:
+            checksums = self._checksums.get(database.path)
+            for period in periods_of(database.files, ()):
+                replaced = [file for file in period.files if file.directory_path not in kept]
+                if replaced and checksums is not None and checksums.is_disputed(period):
+                    yield from (file for file in replaced if file.directory_path not in checksums.damaged)
+
+    async def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
+        """Nobody knows which replica is right, so this one's points must survive the copy."""
+        disk, path = self._context.disk, f"{self._store.history.directory}/{file.directory_path}"
+        aside = f"{ASIDE_DIRECTORY}/{path}"
+
+        async def read(offset: int) -> bytes:
+            return disk.read(path, offset, PULL_BYTES)
+
+        if disk.exists(aside):
+            return
+        if not disk.link(path, aside):
+            try:
+                await pull_file(disk, file, aside, space_limit.applied_to(read))
+            except ArrivedDamaged as damage:
+                self._store.note_damage(file.directory_path, damage.message)
+                raise
+        log.error("disputed_file_kept", group=self._group, path=aside, first=file.min_time, last=file.max_time)
+
+    def _note(self, progress: SnapshotReport) -> None:
+        self._progress = progress
+        self._report(progress)

@@ -1,0 +1,212 @@
+"""Decides which files a copy keeps, and which it fetches (docs/internals/storage.md, "Copies").
+
+Snapshots, repairs and backups all plan with this. The result has exactly the visible points of the offer, whatever the
+receiver has held before: it keeps files only if their checksum equals the source's. So the plan need not know what
+has happened to the points meanwhile, nor which of the two replicas is ahead.
+"""
+
+import hashlib
+from collections.abc import Callable, Container, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import groupby
+
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.protocol.payloads.periods import Detail
+from iotdb_cluster.storage.timeseries.history.joining import ChosenPeriod, joined
+from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, hides_in, periods_of
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, pair_up, sum_of
+
+RENEW_OFFER_BYTES = 64 * MIB
+"""An offer ends if nobody asks it. So the receiver asks whenever it has compared periods of this size."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Holding:
+    """Files of one database that the receiver has already, with the deletions of the replica that they came from."""
+
+    files: Sequence[DataFile]
+    deletions: Sequence[Deletion]
+    checksum_of: Callable[[Period], Checksum | None]
+    """It may read the period. None means that the checksum cannot be had, so the period is fetched."""
+    damaged: Container[str] = ()
+    """The `directory_path` of each file that must not be kept. `checksum_of` may add more."""
+    recent_deletions: Sequence[Deletion] = ()
+    """As in `Manifest`."""
+
+
+@dataclass(frozen=True, slots=True)
+class CopyPlan:
+    manifest: Manifest
+    """The content after the copy. Kept files have their own names, and the others those of `staged_name`."""
+    sources: Mapping[str, str]
+    """For the `directory_path` of each file that must be fetched, its path at the source."""
+    periods: Mapping[str, Sequence[tuple[Period, Checksum | None]]]
+    """The periods of each database after the copy, with the checksums that are known."""
+
+    @property
+    def fetched(self) -> list[DataFile]:
+        """The files that must be fetched, period by period. So a copy that is cut off leaves whole periods."""
+        files = [file for file in self.manifest.files if file.directory_path in self.sources]
+        return sorted(files, key=lambda file: (file.database, file.min_time))
+
+
+def staged_name(file: DataFile) -> str:
+    """The name of a fetched file until the copy is installed. It is the same in the next offer of that replica."""
+    text = f"{file.database} {file.version} {file.digest.hex()}"
+    return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest() + ".parquet"
+
+
+async def plan_copy(
+    offer: RemoteHistory, holdings: Mapping[str, Sequence[Holding]], databases: Container[str] | None = None
+) -> CopyPlan:
+    """Plan the copy of all or some databases. Of several holdings of a database, the first one is preferred."""
+    contents: list[DatabaseContent] = []
+    deletions: list[Deletion] = []
+    sources: dict[str, str] = {}
+    periods: dict[str, list[tuple[Period, Checksum | None]]] = {}
+    for database in offer.manifest.databases:
+        if databases is not None and database.path not in databases:
+            continue
+        planner = _DatabasePlanner(offer, database.path, holdings.get(database.path, ()))
+        await planner.run()
+        files, own_deletions = joined(planner.chosen, first_number=len(deletions) + 1)
+        contents.append(replace(database, files=tuple(files)))
+        deletions += own_deletions
+        sources |= planner.sources
+        joined_periods = periods_of(files, own_deletions)
+        periods[database.path] = [(period, planner.checksums[period.first]) for period in joined_periods]
+    versions = [file.version for content in contents for file in content.files]
+    manifest = replace(
+        offer.manifest,
+        databases=tuple(contents),
+        deletions=tuple(deletions),
+        next_deletion=len(deletions) + 1,
+        next_version=max(offer.manifest.next_version, max(versions, default=0) + 1),
+    )
+    return CopyPlan(manifest, sources, periods)
+
+
+@dataclass(slots=True)
+class _Range:
+    """A time range of the new content. `wanted` is the source's period in it, or None once files are kept for it."""
+
+    first: int
+    last: int
+    wanted: PeriodSummary | None
+
+
+@dataclass(slots=True)
+class _DatabasePlanner:
+    offer: RemoteHistory
+    database: str
+    holdings: Sequence[Holding]
+    chosen: list[ChosenPeriod] = field(default_factory=list)
+    checksums: dict[int, Checksum | None] = field(default_factory=dict)
+    """For the first time of each chosen period."""
+    sources: dict[str, str] = field(default_factory=dict)
+    _compared_bytes: int = 0
+
+    async def run(self) -> None:
+        ranges = [_Range(each.first, each.last, each) for each in await self.offer.periods(self.database)]
+        for holding in self.holdings if self.offer.has_checksums else ():
+            ranges = await self._keep_equal(holding, ranges)
+        own_files = {
+            file.digest: file
+            for holding in self.holdings
+            for file in holding.files
+            if file.directory_path not in holding.damaged
+        }
+        for is_wanted, adjacent in groupby(ranges, key=lambda each: each.wanted is not None):
+            if is_wanted:
+                await self._fetch(_wanted_in(tuple(adjacent)), own_files)
+
+    async def _keep_equal(self, holding: Holding, ranges: Sequence[_Range]) -> list[_Range]:
+        """Keep the periods of a holding that have the source's points. Return the ranges afterwards."""
+        own = list(periods_of(holding.files, deletions_of(self.database, holding.deletions)))
+        missed = self._missed_deletions(holding)
+        after: list[_Range] = []
+        for pair in pair_up(own, ranges):
+            is_open = pair.own and pair.other and all(each.wanted is not None for each in pair.other)
+            if is_open and await self._keeps(holding, pair, missed):
+                after.append(_Range(pair.first, pair.last, None))
+            else:
+                after += pair.other
+        return after
+
+    async def _keeps(self, holding: Holding, pair: Pair[Period, _Range], missed: Sequence[Deletion]) -> bool:
+        """Choose the own periods of a range, if they have the source's points as they are or after `missed`."""
+        if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
+            return False
+        await self._renew_offer(pair)
+        after_missed = tuple(_with_deletions(period, missed) for period in pair.own)
+        # A deletion that the source has and this replica lacks has nearly always changed the checksum.
+        candidates = [(after_missed, (holding, "missed"))] if after_missed != pair.own else []
+        for periods, origin in [*candidates, (pair.own, holding)]:
+            checksums = [holding.checksum_of(period) for period in periods]
+            total = sum_of(checksums)
+            if total is not None and total == await self._source_checksum(pair.other):
+                for period, checksum in zip(periods, checksums, strict=True):
+                    self._choose(period, origin, checksum)
+                return True
+        return False
+
+    def _missed_deletions(self, holding: Holding) -> list[Deletion]:
+        """The source's deletions that a holding has probably not seen, numbered so that they affect all its files.
+
+        This is only a guess, which the checksums confirm. It saves a full copy after a deletion over the whole history.
+        """
+        source = self.offer.manifest
+        pending = self._unnumbered(holding.deletions)
+        seen = pending | self._unnumbered(holding.recent_deletions)
+        missed = [each for each in self._unnumbered(source.deletions) if each not in pending]
+        missed += [each for each in self._unnumbered(source.recent_deletions) if each not in seen]
+        numbers = [*(file.clean for file in holding.files), *(each.number for each in holding.deletions)]
+        first_number = max(numbers, default=0) + 1
+        return [replace(each, number=number) for number, each in enumerate(dict.fromkeys(missed), first_number)]
+
+    def _unnumbered(self, deletions: Sequence[Deletion]) -> dict[Deletion, None]:
+        return dict.fromkeys(replace(each, number=0) for each in deletions_of(self.database, deletions))
+
+    async def _source_checksum(self, ranges: Sequence[_Range]) -> Checksum | None:
+        """The source reads periods that it has not read yet. That spares the receiver the room for a second copy."""
+        wanted = _wanted_in(ranges)
+        if any(each.checksum is None for each in wanted):
+            wanted = await self.offer.periods(self.database, ranges[0].first, ranges[-1].last, Detail.ALL_CHECKSUMS)
+            if [(each.first, each.last) for each in wanted] != [(each.first, each.last) for each in ranges]:
+                return None
+            for each, summary in zip(ranges, wanted, strict=True):
+                each.wanted = summary
+        return sum_of(each.checksum for each in wanted)
+
+    async def _renew_offer(self, pair: Pair[Period, _Range]) -> None:
+        self._compared_bytes += sum(period.size for period in pair.own)
+        if self._compared_bytes >= RENEW_OFFER_BYTES:
+            self._compared_bytes = 0
+            await self.offer.periods(self.database, pair.first, pair.first)
+
+    async def _fetch(self, wanted: Sequence[PeriodSummary], own_files: dict[bytes, DataFile]) -> None:
+        """Choose consecutive periods of the source. An own file with the same bytes takes the place of the source's."""
+        for period, summary in zip(await self.offer.periods_with_files(self.database, wanted), wanted, strict=True):
+            files: list[DataFile] = []
+            for file in period.files:
+                own = own_files.pop(file.digest, None)
+                files.append(replace(file, name=staged_name(file) if own is None else own.name))
+                if own is None:
+                    self.sources[files[-1].directory_path] = self.offer.path_of(file)
+            self._choose(replace(period, files=tuple(files)), self.offer.number, summary.checksum)
+
+    def _choose(self, period: Period, origin: object, checksum: Checksum | None) -> None:
+        self.chosen.append(ChosenPeriod(period, origin))
+        self.checksums[period.first] = checksum
+
+
+def _wanted_in(ranges: Sequence[_Range]) -> list[PeriodSummary]:
+    return [each.wanted for each in ranges if each.wanted is not None]
+
+
+def _with_deletions(period: Period, later: Sequence[Deletion]) -> Period:
+    added = [deletion for deletion in later if any(hides_in(deletion, file) for file in period.files)]
+    return replace(period, deletions=(*period.deletions, *added))

@@ -1,0 +1,120 @@
+"""The receiver's view of another replica's offer. Whatever arrives is checked, so that no period is silently lost."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+
+from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.nodes import read_node
+from iotdb_cluster.protocol.payloads.periods import (
+    PAGED_OFFER,
+    Detail,
+    OfferHead,
+    PeriodsPage,
+    PeriodsRequest,
+    decode_message,
+)
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
+from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
+from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.types.identity import EntryId, Node
+from iotdb_cluster.types.periods import PeriodSummary
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.snapshots import DataSnapshot
+
+Ask = Callable[[Node, bytes], Awaitable[bytes]]
+"""Sends an encoded `PeriodsRequest` to the node of an offer, and returns the encoded `PeriodsPage`."""
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteHistory:
+    """A store of another node at the log entry `manifest.covered`. The manifest has everything but the files."""
+
+    manifest: Manifest
+    node: Node | None
+    """None if an offer of format 8 or earlier has no file."""
+    directory: str
+    number: int
+    get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
+    has_checksums: bool = True
+
+    @classmethod
+    def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
+        """Take the bytes of `sendSnapshot` or `offerStore`, in any format. Raise `MalformedInput`."""
+        image = decode_data_snapshot(snapshot)
+        if not image.extension:
+            raise MalformedInput("a data snapshot without a manifest cannot be installed")
+        offer = cls._paged(image, ask) if image.extension.startswith(PAGED_OFFER) else cls._whole(image)
+        if offer.manifest.covered != EntryId(image.last_term, image.last_index):
+            raise MalformedInput("a data snapshot ends at another entry than its manifest")
+        return offer
+
+    @classmethod
+    def _paged(cls, image: DataSnapshot, ask: Ask) -> "RemoteHistory":
+        head = decode_message(OfferHead, image.extension.removeprefix(PAGED_OFFER))
+        node = read_all(read_node, "the node of an offer", head.node)
+
+        async def get_page(request: PeriodsRequest) -> PeriodsPage:
+            return decode_message(PeriodsPage, await ask(node, encode_record(request)))
+
+        return cls(decode_snapshot(head.manifest), node, head.directory, head.number, get_page)
+
+    @classmethod
+    def _whole(cls, image: DataSnapshot) -> "RemoteHistory":
+        """Before format 9, the snapshot itself lists all files, and has no checksums."""
+        manifest = decode_snapshot(image.extension)
+        remote = [file for _, slot in image.slots for file in slot.files]
+        node = remote[0].source if remote else None
+        directory = remote[0].path.rsplit("/", 2)[0] if remote else ""
+        if {file.path for file in remote} != {f"{directory}/{file.directory_path}" for file in manifest.files}:
+            raise MalformedInput("a data snapshot offers other files than its manifest names")
+        history = OfferedHistory(manifest)
+
+        async def get_page(request: PeriodsRequest) -> PeriodsPage:
+            return history.page(request)
+
+        databases = tuple(replace(database, files=()) for database in manifest.databases)
+        return cls(replace(manifest, databases=databases), node, directory, 0, get_page, has_checksums=False)
+
+    def path_of(self, file: DataFile) -> str:
+        """Where `readFile` finds a file of `periods_with_files`."""
+        return f"{self.directory}/{file.directory_path}"
+
+    async def periods(
+        self,
+        database: str,
+        first: int = LEAST_TIME,
+        last: int = GREATEST_TIME,
+        detail: Detail = Detail.KNOWN_CHECKSUMS,
+    ) -> list[PeriodSummary]:
+        """The periods that begin from `first` to `last`, oldest first."""
+        pages = await self._pages(PeriodsRequest(self.number, database, first, last, detail))
+        return [listed.summary() for page in pages for listed in page.periods]
+
+    async def periods_with_files(self, database: str, wanted: Sequence[PeriodSummary]) -> list[Period]:
+        """The files and deletions of consecutive periods."""
+        pages = await self._pages(PeriodsRequest(self.number, database, wanted[0].first, wanted[-1].last, Detail.FILES))
+        files = [file for page in pages for file in decode_snapshot(page.files).files if file.database == database]
+        periods = list(periods_of(files, deletions_of(database, self.manifest.deletions)))
+        if [period.summary(None) for period in periods] != [replace(each, checksum=None) for each in wanted]:
+            raise MalformedInput(f"the files of {database} in an offer are not those of its periods")
+        return periods
+
+    async def _pages(self, request: PeriodsRequest) -> list[PeriodsPage]:
+        pages: list[PeriodsPage] = []
+        while True:
+            page = await self.get_page(request)
+            pages.append(page)
+            first = request.first
+            for listed in page.periods:
+                if not first <= listed.first <= min(listed.last, request.last):
+                    raise MalformedInput(f"an offer lists the periods of {request.database} out of order")
+                first = listed.last + 1
+            if not page.has_more:
+                return pages
+            if not page.periods or first > request.last:
+                raise MalformedInput(f"an offer announces periods of {request.database} that cannot exist")
+            request = replace(request, first=first)

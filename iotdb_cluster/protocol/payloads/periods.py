@@ -1,0 +1,108 @@
+"""The messages by which replicas compare and list their periods, from format 9 on (docs/internals/wire/payloads.md)."""
+
+import struct
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import partial
+from typing import Annotated, TypeVar
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.records import read_record
+from iotdb_cluster.types.periods import Checksum, PeriodSummary
+
+R = TypeVar("R")
+
+PAGED_OFFER = b"periods\n"
+"""The extension of a data snapshot begins with this if an `OfferHead` follows. Otherwise it is a whole manifest."""
+
+_CHECKSUM = struct.Struct(">QQ")
+
+
+@dataclass(frozen=True, slots=True)
+class OfferHead:
+    """An offer of a store. Its size follows the schema, but not the history."""
+
+    number: Annotated[int, 1]
+    """It is random, so that no offer after a restart is taken for this one."""
+    node: Annotated[bytes, 2]
+    directory: Annotated[str, 3]
+    """The store's directory at that node, for `readFile`."""
+    manifest: Annotated[bytes, 4]
+    """The manifest with all but its files."""
+
+
+class Detail(IntEnum):
+    KNOWN_CHECKSUMS = 1
+    ALL_CHECKSUMS = 2
+    """The source reads the periods whose checksums it does not know."""
+    FILES = 3
+    """The known checksums, and the files."""
+
+
+@dataclass(frozen=True, slots=True)
+class PeriodsRequest:
+    """Asks an offer for the periods of a database that begin from `first` to `last`."""
+
+    offer: Annotated[int, 1]
+    database: Annotated[str, 2]
+    first: Annotated[int, 3]
+    last: Annotated[int, 4]
+    detail: Annotated[Detail, 5]
+
+
+@dataclass(frozen=True, slots=True)
+class ListedPeriod:
+    first: Annotated[int, 1]
+    last: Annotated[int, 2]
+    size: Annotated[int, 3]
+    checksum: Annotated[bytes, 4] = b""
+    """The number of points and their sum, each as u64. It is empty if they are unknown."""
+
+    @classmethod
+    def of(cls, summary: PeriodSummary) -> "ListedPeriod":
+        known = summary.checksum
+        packed = b"" if known is None else _CHECKSUM.pack(known.points, known.total)
+        return cls(summary.first, summary.last, summary.size, packed)
+
+    def summary(self) -> PeriodSummary:
+        if self.first > self.last or self.size < 0 or len(self.checksum) not in (0, _CHECKSUM.size):
+            raise MalformedInput(f"a period from {self.first} to {self.last} has impossible times, size or checksum")
+        checksum = Checksum(*_CHECKSUM.unpack(self.checksum)) if self.checksum else None
+        return PeriodSummary(self.first, self.last, self.size, checksum)
+
+
+@dataclass(frozen=True, slots=True)
+class PeriodsPage:
+    """Consecutive periods, oldest first. With `has_more`, the caller asks again from the end of the last one."""
+
+    periods: Annotated[tuple[ListedPeriod, ...], 1]
+    has_more: Annotated[bool, 2]
+    files: Annotated[bytes, 3] = b""
+    """For `Detail.FILES`: a manifest with one database, which has the files of these periods."""
+
+
+@dataclass(frozen=True, slots=True)
+class PresentRequest:
+    """Asks a replica for the periods of a database from a time on, once it has applied the entry `at_least`."""
+
+    database: Annotated[str, 1]
+    first: Annotated[int, 2]
+    at_least: Annotated[int, 3]
+
+
+@dataclass(frozen=True, slots=True)
+class PresentPage:
+    """All that a replica has up to the time `last` after the entry `applied`.
+
+    The spans of its rows in memory are periods without a checksum, and may overlap the others.
+    """
+
+    applied: Annotated[int, 1]
+    last: Annotated[int, 2]
+    periods: Annotated[tuple[ListedPeriod, ...], 3]
+
+
+def decode_message(message_class: type[R], data: bytes) -> R:
+    """Raises `MalformedInput`."""
+    return read_all(partial(read_record, message_class), message_class.__name__, data)

@@ -1,0 +1,1 @@
+"""The stored history of a database as periods with checksums, by which replicas find out what they lack."""

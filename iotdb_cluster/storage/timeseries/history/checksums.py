@@ -1,0 +1,217 @@
+"""Computes the checksum of the visible points of a period, and remembers it."""
+
+import hashlib
+import json
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.checksums import checksum_of
+from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
+from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.periods import Period
+from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, pieces_of
+from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
+from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.merging import merged
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import verified_index, verify_file
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.paths import WILDCARD, is_prefix
+from iotdb_cluster.types.periods import Checksum
+
+_FOOTERS_BYTES = 16 << 20
+"""The memory of the files that stay open while a period is read."""
+
+_SMALL_SHARE = 3
+"""If deletions affect less than one in so many series of a period, reading those twice is cheaper than reading all."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    """Some measurements of some devices."""
+
+    devices: frozenset[str]
+    names: frozenset[str]
+
+    @property
+    def series(self) -> int:
+        return len(self.devices) * len(self.names)
+
+
+class PeriodChecksums:
+    """The checksums of the periods of one database, whose files are in `place`. For any thread but the runtime's.
+
+    A point counts in the type that a reader would get under the schema of `widened`. So the checksum does not depend on
+    whether a compaction has converted it yet.
+    """
+
+    def __init__(self, place: StoreDirectory, cache: ChecksumCache, database: str, widened: WidenedSeries) -> None:
+        self._place = place
+        self._cache = cache
+        own = {device: keys for device, keys in widened.of_device.items() if is_prefix(database, device)}
+        self._widened = WidenedSeries(own)
+        self.conversions = _digest_of(own)
+        """It changes whenever a series of the database is widened."""
+
+    @property
+    def damaged(self) -> Container[str]:
+        """The `directory_path` of each file that is known to be damaged. It grows with what is found."""
+        return self._place.health.damaged
+
+    def keys(self, period: Period) -> set[bytes]:
+        """The keys of the cache that are worth keeping for a period."""
+        whole = replace(period, deletions=())
+        return {period.key(self.conversions), whole.key(self.conversions), period.key(b""), _dispute_key(period)}
+
+    def known(self, period: Period) -> Checksum | None:
+        """The checksum, if it was computed before. This reads no data file."""
+        return self._cache.get(period.key(self.conversions))
+
+    def remember(self, period: Period, checksum: Checksum) -> None:
+        """Take the checksum of the replica whose files and deletions these are."""
+        self._cache.put(period.key(self.conversions), checksum)
+
+    def note_dispute(self, period: Period) -> None:
+        """Another replica has other points at these times. This is remembered until the files change."""
+        self._cache.put(_dispute_key(period), Checksum())
+
+    def is_disputed(self, period: Period) -> bool:
+        return self._cache.get(_dispute_key(period)) is not None
+
+    def computed(self, period: Period, check_stop: Callable[[], None] = lambda: None) -> Checksum:
+        """Read the period unless its checksum is known. Raise `FileDamaged`, or what `check_stop` raises."""
+        checksum = self.known(period)
+        if checksum is not None:
+            return checksum
+        files = [(file, self._index_of(file)) for file in period.files]
+        # Most periods have no narrow value of a series that was widened, so their earlier checksum still holds.
+        narrow_key = period.key(_digest_of(self._conversions_in(files)))
+        checksum = self._cache.get(narrow_key)
+        if checksum is None:
+            checksum = self._read(period, files, check_stop)
+        self._cache.put(narrow_key, checksum)
+        self._cache.put(period.key(self.conversions), checksum)
+        return checksum
+
+    def _conversions_in(self, files: Sequence[Indexed]) -> dict[str, WideKeys]:
+        if not self._widened:
+            return {}
+        devices = {device for _, index in files for device in index.devices}
+        classes = self._widened.classes_in(_keys_in(files))
+        return {device: keys for keys, members in classes.items() for device in members & devices}
+
+    def _read(self, period: Period, files: Sequence[Indexed], check_stop: Callable[[], None]) -> Checksum:
+        for file in period.files:
+            # Parquet's own checksums leave out the headers of pages, and a bad sector under a mapping kills the node.
+            with self._noticing_damage(file) as path:
+                verify_file(self._place.disk, path, file)
+            check_stop()
+        everything = _all_of(files)
+        whole = replace(period, deletions=())
+        before = self.known(whole)
+        if before is not None:
+            affected = _affected_in(period, files)
+            if _SMALL_SHARE * affected.series < everything.series:
+                hidden = self._sum(whole, files, affected, check_stop) - self._sum(period, files, affected, check_stop)
+                return before - hidden
+        return self._sum(period, files, everything, check_stop)
+
+    def _sum(
+        self, period: Period, files: Sequence[Indexed], selection: _Selection, check_stop: Callable[[], None]
+    ) -> Checksum:
+        total = Checksum()
+        for related in _by_common_devices(files):
+            for rows in self._visible_rows(period, related, selection):
+                total += checksum_of(rows)
+                check_stop()
+        return total
+
+    def _visible_rows(self, period: Period, files: Sequence[Indexed], selection: _Selection) -> Iterator[DeviceRows]:
+        """The rows as a merge would write them. A sparse file also gives the measurements that are not selected."""
+        place, widened, devices = self._place, self._widened, selection.devices
+        if all(devices.isdisjoint(index.devices) for _, index in files):
+            return iter(())
+        opened = OpenedFiles(place.disk, place.directory, _FOOTERS_BYTES, place.health)
+        span = period.first, period.last
+        stored = {key for key in _keys_in(files) if key[0] in selection.names}
+
+        def select(rows: DeviceRows) -> DeviceRows:
+            return widened.convert(select_devices(rows, devices).with_values())
+
+        keys = sorted(stored.union(*widened.classes_in(stored)))
+        if len(files) > 1 and are_wide(files, len(keys), place.settings):
+            merge = WideMerge(opened, files, period.deletions, span, select, devices, widened.with_former_keys)
+            row_target = place.settings.rows_per_row_group_with(len(keys))
+            return merge.row_groups(keys, row_target, max(1, place.settings.piece_cells // row_target))
+        sources = [
+            pieces_of(opened, each, period.deletions, span, select, devices, frozenset(stored)) for each in files
+        ]
+        return merged(sources, place.settings.rows_per_piece_with(len(keys)))
+
+    def _index_of(self, file: DataFile) -> FileIndex:
+        """Each index is needed once, so it should not displace those of queries from their cache."""
+        with self._noticing_damage(file):
+            return verified_index(self._place.disk, self._place.directory, file)
+
+    @contextmanager
+    def _noticing_damage(self, file: DataFile) -> Iterator[str]:
+        """Give the path of a file. Damage is noted, so that the node repairs it."""
+        try:
+            yield f"{self._place.directory}/{file.directory_path}"
+        except Corruption as damage:
+            self._place.health.damaged[file.directory_path] = damage
+            raise FileDamaged(f"{damage.path} is damaged: {damage.what}") from damage
+
+
+def _dispute_key(period: Period) -> bytes:
+    return replace(period, deletions=()).key(b"disputed")
+
+
+def _digest_of(conversions: dict[str, WideKeys]) -> bytes:
+    if not conversions:
+        return b""
+    listed = sorted((device, sorted(keys)) for device, keys in conversions.items())
+    return hashlib.blake2b(json.dumps(listed).encode()).digest()
+
+
+def _keys_in(files: Sequence[Indexed]) -> set[ColumnKey]:
+    return {(name, data_type) for _, index in files for name, (_, data_type) in index.columns.items()}
+
+
+def _all_of(files: Sequence[Indexed]) -> _Selection:
+    devices = frozenset(device for _, index in files for device in index.devices)
+    return _Selection(devices, frozenset(name for name, _ in _keys_in(files)))
+
+
+def _affected_in(period: Period, files: Sequence[Indexed]) -> _Selection:
+    """A selection with all series that the deletions of a period may affect."""
+    devices: set[str] = set()
+    names: set[str] = set()
+    for _, index in files:
+        for deletion in period.deletions:
+            for is_affected, name in affected_devices(index.devices, deletion.target):
+                devices.update(index.devices[at] for at in np.flatnonzero(is_affected).tolist())
+                names.update(index.columns if name == WILDCARD else (name,))
+    return _Selection(frozenset(devices), frozenset(names))
+
+
+def _by_common_devices(files: Sequence[Indexed]) -> list[list[Indexed]]:
+    """Divide files so that no device is in two sets. Only the files of one set can replace each other's points."""
+    sets: list[tuple[set[str], list[int]]] = []
+    for place, (_, index) in enumerate(files):
+        devices, places = set(index.devices), [place]
+        related = [each for each in sets if not devices.isdisjoint(each[0])]
+        for each in related:
+            sets.remove(each)
+            devices |= each[0]
+            places += each[1]
+        sets.append((devices, places))
+    return [[files[place] for place in sorted(places)] for _, places in sets]

@@ -1,0 +1,94 @@
+"""Divides the files of a database into periods, each with the deletions that may affect it (`types/periods.py`)."""
+
+import hashlib
+import json
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import dropwhile
+from operator import attrgetter
+
+from iotdb_cluster.storage.timeseries.jobs.move_content import narrowed
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, deletion_json
+from iotdb_cluster.types.periods import Checksum, PeriodSummary, overlapping_sets
+
+KEY_BYTES = 16
+
+_MIN_TIME = attrgetter("min_time")
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """Files whose times overlap, oldest version first. They and `deletions` alone decide which points are visible."""
+
+    first: int
+    last: int
+    files: tuple[DataFile, ...]
+    deletions: tuple[Deletion, ...]
+    """Those that may hide a point of one of the files, sorted by number."""
+
+    @property
+    def size(self) -> int:
+        return sum(file.size for file in self.files)
+
+    def summary(self, checksum: Checksum | None) -> PeriodSummary:
+        return PeriodSummary(self.first, self.last, self.size, checksum)
+
+    def key(self, conversions: bytes) -> bytes:
+        """A digest of all that the visible points depend on. `conversions` stands for the widened series.
+
+        A checksum is saved under this key, so no job has to invalidate it. Names and numbers are left out, because a
+        copy changes them. A deletion counts only within the times of each file, because expiry keeps extending it.
+        """
+        digest = hashlib.blake2b(conversions, digest_size=KEY_BYTES)
+        for file in self.files:
+            hiding = {_text_of(each, file) for each in self.deletions if hides_in(each, file)}
+            digest.update(json.dumps([file.digest.hex(), sorted(hiding)]).encode())
+        return digest.digest()
+
+
+def periods_of(files: Iterable[DataFile], deletions: Iterable[Deletion]) -> Iterator[Period]:
+    """The periods of one database, oldest first. `deletions` are those of `deletions_of`."""
+    return _periods(sorted(files, key=_MIN_TIME), deletions)
+
+
+def periods_from(files: FileSet, deletions: Iterable[Deletion], time: int) -> Iterator[Period]:
+    """The periods that end at or after a time. It costs only as much as the caller takes.
+
+    The first one may begin before that time, and then it may lack files.
+    """
+    pages = dropwhile(lambda page: page.max_time < time, files.pages)
+    ascending = (file for page in pages for file in sorted(page.files, key=_MIN_TIME))
+    return (period for period in _periods(ascending, deletions) if period.last >= time)
+
+
+def _periods(files: Iterable[DataFile], deletions: Iterable[Deletion]) -> Iterator[Period]:
+    waiting = sorted(deletions, key=lambda deletion: -deletion.since)
+    begun: list[Deletion] = []
+    for first, last, members in overlapping_sets(files, lambda file: (file.min_time, file.max_time)):
+        while waiting and waiting[-1].since <= last:
+            begun.append(waiting.pop())
+        begun = [deletion for deletion in begun if deletion.until >= first]
+        hiding = [deletion for deletion in begun if any(hides_in(deletion, file) for file in members)]
+        hiding.sort(key=lambda deletion: deletion.number)
+        members.sort(key=lambda file: (file.version, file.digest))
+        yield Period(first, last, tuple(members), tuple(hiding))
+
+
+def deletions_of(database: str, deletions: Iterable[Deletion]) -> tuple[Deletion, ...]:
+    """The deletions that may affect a database, each restricted to it."""
+    return tuple(replace(each, path=narrowed(each.path, database)) for each in deletions if concerns(each, database))
+
+
+def hides_in(deletion: Deletion, file: DataFile) -> bool:
+    return deletion.hides_in(file.clean, file.min_time, file.max_time)
+
+
+def clipped(deletion: Deletion, first: int, last: int, number: int) -> Deletion:
+    """The part of a deletion within some times, under another number."""
+    return replace(deletion, number=number, since=max(deletion.since, first), until=min(deletion.until, last))
+
+
+def _text_of(deletion: Deletion, file: DataFile) -> str:
+    return json.dumps(deletion_json(clipped(deletion, file.min_time, file.max_time, number=0)))

@@ -1,0 +1,147 @@
+"""Switches a store to the content of a snapshot. The files that it keeps stay where they are."""
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
+from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, load_index, verify_footer
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed, uncounted
+from iotdb_cluster.storage.timeseries.schema.file import load_schema, whole_schema, write_schema
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+
+
+@dataclass(slots=True)
+class InstallTask:
+    """Input and result of an install.
+
+    `staged` maps the `directory_path` of each fetched file to its path here. The other files of `received` are among
+    those of `base`, the store's present catalog.
+    """
+
+    received: Manifest
+    staged: Mapping[str, str]
+    base: Catalog
+    next_deletion: int
+    """The store has used all lower numbers. Caches name deletions by them, so none may get another meaning."""
+    ended_moves: tuple[int, ...]
+    schema: SchemaTree | None = None
+    catalog: Catalog | None = None
+
+
+class InstallJob(Job):
+    """Moves staged files into the group's directory, and makes a catalog durable that names them and the kept ones.
+
+    That one write switches files, schema, deletions and the covered entry together. A crash before it leaves the old
+    content whole.
+
+    The staged files must be synced and compared with their checksums. Reading all of them again would take minutes, in
+    which the group lacks this member. If the end of one is missing or damaged, or if the store no longer has a kept
+    file, the job raises `MalformedInput` before it moves a file, and the store does not change.
+    """
+
+    def __init__(
+        self,
+        place: StoreDirectory,
+        task: InstallTask,
+        access: FileAccess,
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
+    ) -> None:
+        super().__init__(on_finish, on_end)
+        self._place = place
+        self._task = task
+        self._access = access
+        self._next_file = max(task.base.root.next_file, task.received.next_file)
+        self._latest: deque[Indexed] = deque(maxlen=place.settings.start_files)
+
+    def _work(self) -> None:
+        task, disk, directory = self._task, self._place.disk, self._place.directory
+        own = {file.directory_path: file for file in task.base.files}
+        for file in task.received.files:
+            self._check(file, own)
+        received = _with_deletions_from(task.next_deletion, task.received)
+        file_sets = {database.path: self._file_set(database, received, own) for database in received.databases}
+        series = {database.path: database.runs for database in received.databases}
+        schema = write_schema(disk, directory, self._next_file, whole_schema(series))
+        root = replace(
+            received,
+            databases=tuple(replace(database, runs=(), files=()) for database in received.databases),
+            next_file=self._next_file + 1,
+            next_version=max(received.next_version, task.base.root.next_version),
+            ended_moves=task.ended_moves,
+            schema=schema,
+        )
+        task.schema = load_schema(disk, directory, schema)
+        task.catalog = save_catalog(disk, directory, Catalog(root, file_sets))
+        for file, index in self._latest:
+            self._access.keep_index(file, index)
+
+    def _check(self, file: DataFile, own: Mapping[str, DataFile]) -> None:
+        path = self._task.staged.get(file.directory_path)
+        if path is None:
+            kept = own.get(file.directory_path)
+            if kept is None or kept.digest != file.digest or file.directory_path in self._place.health.damaged:
+                raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged, and is not here")
+        elif not self._place.disk.exists(path):
+            raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged")
+        else:
+            try:
+                verify_footer(self._place.disk, path, file)
+            except Corruption as error:
+                raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
+
+    def _file_set(self, database: DatabaseContent, received: Manifest, own: Mapping[str, DataFile]) -> FileSet:
+        """Kept files stay in their partitions. Otherwise compaction would look at the whole history again."""
+        deletions = [deletion for deletion in received.deletions if concerns(deletion, database.path)]
+        kept: list[DataFile] = []
+        fetched: list[DataFile] = []
+        for file in database.files:
+            if file.directory_path in self._task.staged:
+                fetched.append(self._moved_in(file, deletions, received.next_deletion - 1))
+            else:
+                kept.append(_with_facts_of(own[file.directory_path], file, deletions))
+        if not kept:
+            return FileSet.of(fetched, self._place.settings)
+        before = self._task.base.file_sets[database.path]
+        to_survey = [file for file in kept if not file.is_surveyed]
+        return before.replaced(before, kept, None).replaced(to_survey, [*to_survey, *fetched])
+
+    def _moved_in(self, file: DataFile, deletions: Sequence[Deletion], clean: int) -> DataFile:
+        disk, directory = self._place.disk, self._place.directory
+        # The sender's name may belong to another file here.
+        here = replace(file, name=file_name(self._next_file), facts=None)
+        self._next_file += 1
+        disk.rename(self._task.staged[file.directory_path], f"{directory}/{here.directory_path}")
+        try:
+            index = load_index(disk, directory, here)
+        except Corruption as error:
+            raise MalformedInput(f"a file of the snapshot is not a data file: {error}") from error
+        self._latest.append((here, index))
+        return surveyed(here, index, deletions, clean)
+
+
+def _with_facts_of(own: DataFile, file: DataFile, deletions: Sequence[Deletion]) -> DataFile:
+    """Other deletions than before may affect a kept file, so a survey must count its deleted rows again."""
+    file = replace(file, facts=None if own.facts is None else replace(own.facts, deleted=NO_DELETED_ROWS))
+    return uncounted(file) if hiding_in(file, deletions) else file
+
+
+def _with_deletions_from(first_number: int, manifest: Manifest) -> Manifest:
+    """The same content, with deletions whose numbers begin at `first_number` instead of 1."""
+    shift = first_number - 1
+    databases = [
+        replace(database, files=tuple(replace(file, clean=file.clean + shift) for file in database.files))
+        for database in manifest.databases
+    ]
+    deletions = [replace(deletion, number=deletion.number + shift) for deletion in manifest.deletions]
+    return replace(
+        manifest, databases=tuple(databases), deletions=tuple(deletions), next_deletion=manifest.next_deletion + shift
+    )

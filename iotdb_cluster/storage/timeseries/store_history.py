@@ -1,0 +1,136 @@
+"""The history of one store, as copies and comparisons between replicas need it."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.values import TIME
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
+from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from
+from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.pins import Pin
+from iotdb_cluster.storage.timeseries.read.database import Database
+from iotdb_cluster.storage.timeseries.state import StoreState
+
+RECENT_DELETIONS = 128
+"""So many deletions are remembered for replicas that have missed them. Every job writes them with the catalog."""
+
+MEMORY_SPANS = 64
+"""The times of the rows in memory are told as at most so many spans."""
+
+
+def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple[Deletion, ...]:
+    """Those of the flush after `manifest`. Each expiry replaces the one before it, so expiries displace few others."""
+    new = [deletion for deletion in deletions if deletion.number >= manifest.next_deletion]
+    if not new:
+        return manifest.recent_deletions
+    numbered = [replace(each, number=number) for number, each in enumerate([*manifest.recent_deletions, *new], 1)]
+    return DeletionList(numbered).all()[-RECENT_DELETIONS:]
+
+
+@dataclass(frozen=True, slots=True)
+class PresentDatabase:
+    """A database after the last applied entry. It never changes, so any thread may use it."""
+
+    owner: Database
+    files: FileSet
+    all_deletions: tuple[Deletion, ...]
+    next_deletion: int
+    widened: WidenedSeries
+    memory: tuple[MemoryBlock | WaitingRows, ...]
+
+    def periods_from(self, time: int) -> Iterator[Period]:
+        """See `periods_from` in history/periods.py."""
+        return periods_from(self.files, deletions_of(self.owner.path, self.all_deletions), time)
+
+    def has_only_got_rows_since(self, earlier: "PresentDatabase") -> bool:
+        """True if each entry since then has left the database as it was, or added rows that are still in memory."""
+        is_same = self.owner is earlier.owner and self.files is earlier.files
+        is_widened = self.widened.of_device != earlier.widened.of_device
+        return is_same and self.next_deletion == earlier.next_deletion and not is_widened
+
+    def memory_spans(self) -> list[Span]:
+        """Ascending spans with all times in memory. They leave out the longest gaps, so late rows hide little."""
+        blocks = [part if isinstance(part, MemoryBlock) else part.as_block() for part in self.memory]
+        times = np.unique(np.concatenate([np.zeros(0, TIME), *(block.rows.times.astype(TIME) for block in blocks)]))
+        if not len(times):
+            return []
+        # Unsigned, because the difference of two times may exceed 63 bits.
+        gaps = np.diff(times.view(np.uint64))
+        ends = np.sort(np.argsort(gaps, kind="stable")[-(MEMORY_SPANS - 1) :])
+        firsts = [int(times[0]), *times[ends + 1].tolist()]
+        lasts = [*times[ends].tolist(), int(times[-1])]
+        return list(zip(firsts, lasts, strict=True))
+
+
+class StoreHistory:
+    """Gives the periods of a store their checksums. For any thread, but only `present` is quick enough for a turn."""
+
+    def __init__(self, place: StoreDirectory, state: StoreState, unpin: Callable[[Sequence[Pin]], None]) -> None:
+        self._place = place
+        self._state = state
+        self._unpin = unpin
+        self.cache = ChecksumCache(place.disk, place.directory)
+        self._copies: list[object] = []
+
+    @property
+    def directory(self) -> str:
+        return self._place.directory
+
+    def checksums_of(self, database: str, widened: WidenedSeries) -> PeriodChecksums:
+        return PeriodChecksums(self._place, self.cache, database, widened)
+
+    def staged_checksums_of(self, directory: str, database: str, widened: WidenedSeries) -> PeriodChecksums:
+        """For files that were fetched into another directory."""
+        place = StoreDirectory(self._place.disk, directory, self._place.settings)
+        return PeriodChecksums(place, self.cache, database, widened)
+
+    def present(self, path: str) -> PresentDatabase | None:
+        """None if the database is not here. Its files may be removed at any time, unless `pinned` has given it."""
+        with self._state.lock:
+            return self._present(path)
+
+    @contextmanager
+    def pinned(self, path: str) -> Iterator[PresentDatabase | None]:
+        with self._state.lock:
+            present = self._present(path)
+            pins = [] if present is None else [present.files]
+            self._state.pins.add(pins)
+        try:
+            yield present
+        finally:
+            self._unpin(pins)
+
+    def _present(self, path: str) -> PresentDatabase | None:
+        state = self._state
+        database = state.databases.get(path)
+        if database is None:
+            return None
+        memory = (*database.frozen.open_parts(), *database.active.open_parts())
+        deletions = state.deletions.all()
+        return PresentDatabase(database, database.files, deletions, state.next_deletion, state.schema.widened, memory)
+
+    @property
+    def is_copying(self) -> bool:
+        """True while a copy counts on the present files. No compaction may replace them meanwhile."""
+        return bool(self._copies)
+
+    @contextmanager
+    def copying(self) -> Iterator[None]:
+        copy = object()
+        self._copies.append(copy)
+        try:
+            yield
+        finally:
+            self._copies.remove(copy)
+
+    def close(self) -> None:
+        self.cache.close()
