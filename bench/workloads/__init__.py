@@ -24,6 +24,7 @@ from bench.workloads import (
     overload,
     pipes,
     queries,
+    returns,
     senders,
     small_answers,
     spread,
@@ -99,6 +100,7 @@ WORKLOADS = {
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
     "changes": Workload(node_changes.changes, (3,), release_nodes=3),
+    "returns": Workload(returns.returns, (3,), release_nodes=3),
     "scaling": Workload(spread.scaling, (12, 6, 3), release_nodes=3),
     "spread": Workload(spread.spread, (6, 3), ()),
 }
