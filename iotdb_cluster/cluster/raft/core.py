@@ -164,9 +164,9 @@ class Raft(RaftView):
                     leadership.bytes_moved(peer, moved_bytes)
             case ChangeMembership():
                 self._lead().change_membership(event)
-            case TransferLeadership(to):
+            case TransferLeadership(to, may_decline):
                 if leadership is not None:
-                    leadership.transfer.begin(to)
+                    leadership.transfer.begin(to, may_decline=may_decline)
             case PrepareStop():
                 self._is_stopping = True
                 if leadership is not None:

@@ -85,10 +85,11 @@ class ChangeMembership:
 class TransferLeadership:
     """Hand leadership over to `to`, or to the best follower. Ignored by a member that does not lead.
 
-    The target may decline. The leader then goes on, and ignores that target for a while.
+    If the target `may_decline` and does so, the leader goes on, and ignores that target for a while.
     """
 
     to: NodeId | None = None
+    may_decline: bool = True
 
 
 @value

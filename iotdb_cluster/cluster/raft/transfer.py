@@ -27,6 +27,7 @@ class Handover:
 
     target: NodeId | None
     deadline_ms: int
+    may_decline: bool = True
     insists_at_ms: int | None = None
     """Set if the leader must go. It then tries one successor after another, and from this time on none may decline."""
     sent: TimeoutNow | None = None
@@ -81,18 +82,18 @@ class LeadershipTransfer:
 
     # ---- beginning ----
 
-    def begin(self, to: NodeId | None) -> None:
-        """Hand over to `to`, or to the best follower. Do nothing if there is none. The target may decline."""
+    def begin(self, to: NodeId | None, *, may_decline: bool = True) -> None:
+        """Hand over to `to`, or to the best follower. Do nothing if there is none."""
         if self.is_under_way or not self._state.is_bootstrapped:
             return
         if to is None:
             to = self._best_of(peer for peer in self._live_successors() if not self.backs_off_from(peer))
         if to is None or to not in self._successors() or self.backs_off_from(to):
             return
-        if self._is_behind(to):
+        if may_decline and self._is_behind(to):
             self._ask_whether_level(to)
         else:
-            self._handover = Handover(to, self._deadline_ms())
+            self._handover = Handover(to, self._deadline_ms(), may_decline)
 
     def begin_to_leave(self) -> None:
         """Hand over to any follower, because the committed membership excludes this leader."""
@@ -131,7 +132,7 @@ class LeadershipTransfer:
         if state.commit_index < state.log.last_index:
             # Callers wait for these entries. A deposed leader that stops or leaves may never learn their outcome.
             return
-        may_decline = True
+        may_decline = handover.may_decline
         if handover.insists_at_ms is not None:
             handover.target, may_decline = self._next_target(handover.unavailable, handover.insists_at_ms)
         if handover.target is None or handover.target not in self._successors():

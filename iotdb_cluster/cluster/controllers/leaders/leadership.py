@@ -189,7 +189,8 @@ class LeadershipController:
             return False
         say = log.info if reason is Reason.HEADER else log.warning
         say("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
-        member.step(TransferLeadership(successor))
+        # Only a request that cannot be declined uses the connection of the heartbeats. A bad link may allow no new one.
+        member.step(TransferLeadership(successor, may_decline=reason is not Reason.CUT_OFF))
         return True
 
     def _fitness_of(self, peer: NodeId, now_ms: int) -> Fitness:

@@ -8,8 +8,10 @@ from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipContr
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Fitness, Reason, choose_successor
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.raft.events import ContextChanged
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.status.links import Reluctance
 from tests.cluster.replication.group_rig import Group
 
@@ -106,6 +108,14 @@ def test_a_leader_that_is_cut_off_hands_over_at_once_and_prefers_a_steady_member
     rig.paused.add(HEADER)
     rig.probes.is_cut_off = True
     assert THIRD == rig.leader_after(250)
+
+
+def test_a_member_whose_meta_log_lags_cannot_decline_the_group_of_a_leader_that_is_cut_off():
+    rig = Rig()
+    newest = EntryId(1, 9)
+    rig.group.step(LEADER, ContextChanged(newest, newest, targets_may_decline=True))
+    rig.probes.is_cut_off = True
+    assert HEADER == rig.leader_after(250)
 
 
 def test_a_leader_with_a_full_disk_hands_over_at_once_to_a_member_with_room():
