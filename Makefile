@@ -11,6 +11,7 @@
 #   make test-process [LONG=1]       real node processes, a browser, the wheel; LONG=1: the long ones instead
 #   make interop [LONG=1]            official clients of Apache IoTDB and InfluxDB
 #   make test-thrift                 the example programs for the Thrift interface, in all their languages
+#   make test-slow-links             real nodes behind slow and faulty links, in network namespaces
 #   make test-power-cuts             power cuts on real processes; needs strace
 #   make test-linearizability        Porcupine judges clients' histories under faults; needs Go and nftables
 #   make test-years                  five compressed years, and full disks, on small file systems; needs root
@@ -47,7 +48,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
+  test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -187,10 +188,13 @@ test-years: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10
 
 # The long tests in these places have targets of their own.
-OWN_TARGETS := tests/package tests/upgrade tests/power_cuts tests/linearizability $(YEARS) $(VERSIONS)
+OWN_TARGETS := tests/package tests/upgrade tests/power_cuts tests/linearizability tests/process/test_slow_links.py $(YEARS) $(VERSIONS)
 
 test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10
+
+test-slow-links: $(VENV)/.has-test
+	$(PYTEST) -m "process and long" tests/process/test_slow_links.py --no-skips $(PARALLEL) -rP --durations=10
 
 test-power-cuts: $(VENV)/.has-test
 	@command -v strace > /dev/null || { echo "strace is missing: install the Debian package strace"; exit 1; }

@@ -1,7 +1,7 @@
 """Who leads a data group of three nodes whose troubles last (docs/internals/consensus.md, "Leadership").
 
-Each node has a reluctance, and may also have a full disk or a broken link. Any node may have won the election.
-From there the hand-overs must come to an end, and at a node that is as willing as any that could lead.
+Each node has a reluctance, and may also have a full disk, a broken link or a pause. Any node may have won the
+election. From there the hand-overs must come to an end, and at a node that is as willing as any that could lead.
 """
 
 from itertools import product
@@ -25,7 +25,8 @@ class Machine(NamedTuple):
     trouble: str | None
 
 
-MACHINES = [Machine(*each) for each in product((WILLING, AVOIDS_LEADING, SLOW_DISK), (None, "full", "cut off"))]
+TROUBLES = (None, "full", "cut off", "paused")
+MACHINES = [Machine(*each) for each in product((WILLING, AVOIDS_LEADING, SLOW_DISK), TROUBLES)]
 
 
 class State(NamedTuple):
@@ -57,15 +58,18 @@ class Model:
         own = state.machines[state.leader]
         peers = [node for node in NODES if node != state.leader and not self.is_known_as_full(state, node)]
         connected = [node for node in peers if state.machines[node].trouble != "cut off"]
-        if own.trouble is not None and state.knows_full_disks and connected:
+        steady = [node for node in connected if state.machines[node].trouble != "paused"]
+        if own.trouble in ("full", "cut off") and state.knows_full_disks and connected:
             yield f"the leader is {own.trouble}", self.most_willing(state, connected)
         if self.holds["hands_over"] and (state.knows_full_disks or not self.holds["awaits_full_disks"]):
             limit = own.reluctance if self.holds["only_to_less_reluctant"] else own.reluctance + bool(own.reluctance)
             candidates = connected if self.holds["skips_cut_off"] else peers
+            if own.reluctance != SLOW_DISK:
+                candidates = [node for node in candidates if state.machines[node].trouble != "paused"]
             if better := [node for node in candidates if state.machines[node].reluctance < limit]:
                 yield "the leader is reluctant", self.most_willing(state, better)
         is_willing = state.machines[HEADER].reluctance == WILLING or not self.holds["header_must_be_willing"]
-        if HEADER in connected and state.knows_full_disks and is_willing:
+        if HEADER in steady and state.knows_full_disks and is_willing:
             yield "it is the header", HEADER
 
     @staticmethod
@@ -74,7 +78,8 @@ class Model:
 
     @staticmethod
     def most_willing(state, nodes):
-        return min(nodes, key=lambda node: (state.machines[node].reluctance, node))
+        machines = state.machines
+        return min(nodes, key=lambda node: (machines[node].trouble == "paused", machines[node].reluctance, node))
 
     def check(self, state):
         """Judge the leader once the hand-overs have ended."""

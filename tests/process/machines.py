@@ -92,7 +92,8 @@ class Machine:
         self.host = host or self.ip
         self.home = site.directory / self.host
         """It holds `conf` and `data`."""
-        self._name = name = f"m{number}"
+        self.port = name = f"m{number}"
+        """The name of its port on the switch, and of its namespace."""
         self.inside = ["ip", "netns", "exec", name]
         shell(f"""
             ip netns add {name}
@@ -107,11 +108,11 @@ class Machine:
     # -- its network
 
     def change_ip(self, new):
-        shell(f"ip -n {self._name} address del {self.ip}/24 dev eth0; ip -n {self._name} address add {new}/24 dev eth0")
+        shell(f"ip -n {self.port} address del {self.ip}/24 dev eth0; ip -n {self.port} address add {new}/24 dev eth0")
         self.ip = new
 
     def limit_download(self, rate):
-        shell(f"tc qdisc replace dev {self._name} root tbf rate {rate} burst 64k latency 100ms")
+        shell(f"tc qdisc replace dev {self.port} root tbf rate {rate} burst 64k latency 100ms")
 
     def filter(self, rule, chain="filter hook input"):
         """Replace the rules of its firewall."""

@@ -267,7 +267,7 @@ class DataGroupMember(RaftMember):
             self.store.end_move(self.applied, move)
 
     async def catch_up(self, deadline: Deadline, consistency: str | None = None) -> None:
-        """Wait until a local read is fresh enough: `strong` is linearizable, `mid` lags a little, `weak` may lag."""
+        """Wait until a local read is fresh enough."""
         await self.wait_applied(await self.index_to_read(deadline, consistency), deadline)
 
     def after_turn(self, now_ms: int) -> None:

@@ -1,6 +1,8 @@
 """A slow link delays a call, but does not fail it. A closed connection costs no write."""
 
 import socket
+from math import inf
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -9,7 +11,7 @@ from iotdb_cluster.client.connections import failover
 from iotdb_cluster.client.connections.statuses import had_no_effect, typed
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.link import Link
-from iotdb_cluster.errors import RemoteError
+from iotdb_cluster.errors import OutcomeUnknown, RemoteError
 from iotdb_cluster.protocol.rpc import stream
 from tests.client.rig import ClientPort, client_ports
 from tests.nodes.rig import one_node
@@ -73,6 +75,30 @@ def test_a_call_that_makes_progress_outlasts_the_limits_of_an_attempt_and_of_the
         session.insert_table(table_of(400_000))
     assert ["insertBlocks"] == [method for method, _ in port.calls]
     assert link.sent_bytes < 600_000, "it was sent once"
+
+
+@pytest.mark.parametrize(
+    ("limits_only_silence", "advances", "attempts", "limits_s"),
+    [(False, True, 1, [20]), (True, False, 1, []), (True, True, 2, [])],
+)
+def test_only_our_own_programs_wait_beyond_their_timeout_and_repeat_a_long_call_only_once(
+    limits_only_silence, advances, attempts, limits_s
+):
+    ends_s, limited_s = [0.0], []
+    connection = SimpleNamespace(progressed_at_s=-inf, allow_progress_until=limited_s.append, close=lambda: None)
+
+    def breaks_off_after_a_minute(connection, timeout_ms):
+        ends_s.append(ends_s[-1] + 60)
+        if advances:
+            connection.progressed_at_s = ends_s[-1] - timeout_ms / 1000
+        raise OutcomeUnknown("gave no answer")
+
+    nodes = failover.Failover(
+        [("a", 1)], lambda *_: connection, 20_000, limits_only_silence=limits_only_silence, now_s=lambda: ends_s[-1]
+    )
+    with pytest.raises(OutcomeUnknown):
+        nodes.run(breaks_off_after_a_minute, repeatable=True)
+    assert (attempts, limits_s) == (len(ends_s) - 1, limited_s)
 
 
 def test_a_call_that_stalls_on_its_way_is_refused_as_one_that_may_be_repeated():

@@ -81,6 +81,14 @@ def slow_network(faulty: FaultyNode) -> None:
     faulty.network.slow[faulty.node.place] = faulty.draw_slow_us() // faulty.network.weather.delay_max_us
 
 
+def narrow_link(faulty: FaultyNode) -> None:
+    faulty.network.limit_rate(faulty.node.place, faulty.random.choice([100, 400, 2_000]))
+
+
+def drops_large_messages(faulty: FaultyNode) -> None:
+    faulty.network.drops_large.add(faulty.node.place)
+
+
 def slow_disk(faulty: FaultyNode) -> None:
     faulty.node.slow_disk(max(2, faulty.draw_slow_us() // faulty.node.sync_us))
 
@@ -96,7 +104,14 @@ def full_disk(faulty: FaultyNode) -> None:
 
 STOPS: Sequence[LastingFault] = (killed, without_power, paused)
 CUTS: Sequence[LastingFault] = (isolated, receives_nothing, sends_nothing, cannot_be_called, cannot_call, cut_from_some)
-SLOW_OR_FULL: Sequence[LastingFault] = (slow_network, slow_disk, stalling_disk, full_disk)
+SLOW_OR_FULL: Sequence[LastingFault] = (
+    slow_network,
+    narrow_link,
+    drops_large_messages,
+    slow_disk,
+    stalling_disk,
+    full_disk,
+)
 
 
 def is_running(node: SimNode) -> bool:
@@ -112,7 +127,7 @@ def is_slow(node: SimNode) -> bool:
     """True for a node that runs, with a slow disk or network."""
     has_slow_disk = node.disk_factor > 1 or node.stalls is not None
     is_delayed = has_slow_disk or node.busy_ms > node.settings.heartbeat_interval_ms
-    return is_running(node) and (is_delayed or node.place in node.hardware.network.slow)
+    return is_running(node) and (is_delayed or node.hardware.network.has_bad_link(node.place))
 
 
 def choose_minority(nodes: Sequence[SimNode], fewest_replicas: int, random: Random) -> list[SimNode]:

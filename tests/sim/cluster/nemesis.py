@@ -234,6 +234,22 @@ def slow_node(nemesis: Nemesis) -> Ending:
     return lambda: field.network.slow.pop(place, None) and None
 
 
+def narrow_links(nemesis: Nemesis) -> Ending:
+    """One link or all carry little more than the heartbeats, or not even those."""
+    field = nemesis.field
+    places = nemesis.places() if field.random.random() < 0.3 else [nemesis.any_node().place]
+    kbit = field.random.choice([100, 400, 2_000])
+    for place in places:
+        field.network.limit_rate(place, kbit)
+    return field.network.heal
+
+
+def bad_tunnel(nemesis: Nemesis) -> Ending:
+    """The link of one node drops large messages only."""
+    nemesis.field.network.drops_large.add(nemesis.any_node().place)
+    return nemesis.field.network.heal
+
+
 def storm(nemesis: Nemesis) -> Ending:
     """Messages are lost and late everywhere."""
     network, random = nemesis.field.network, nemesis.field.random
@@ -361,7 +377,7 @@ ALONE: Sequence[tuple[Fault, int]] = (
 
 TOGETHER: Sequence[tuple[Fault, int]] = (
     *ALONE, (split, 3), (isolate, 4), (one_way, 3), (bridge, 1), (swizzle, 2), (slow_node, 1),
-    (damaged_file, 3),
+    (narrow_links, 2), (bad_tunnel, 1), (damaged_file, 3),
 )  # fmt: skip
 
 MANY: Sequence[tuple[Fault, int]] = (*TOGETHER, (ring, 2))

@@ -181,14 +181,14 @@ def the_first_of_equal_times_is_flushed(original: Any) -> Any:
 # ---- reads ----
 
 
-@bug(DataGroupMember, "catch_up", budget=40)
+@bug(RaftMember, "index_to_read", budget=40)
 def read_without_asking_the_leader(original: Any) -> Any:
     """A strong read is answered from what happens to be here."""
 
-    async def catch_up(self: DataGroupMember, deadline: Deadline, consistency: str | None = None) -> None:
-        return None
+    async def index_to_read(self: RaftMember, deadline: Deadline, consistency: str | None) -> int:
+        return 0
 
-    return catch_up
+    return index_to_read
 
 
 @bug(LocalMembers, "catch_up", budget=40)
