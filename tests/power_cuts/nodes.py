@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode, last_output
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.power_cuts import strace
 from tests.power_cuts.operations import Call
 from tests.process.clusters import has_settled, report_of
@@ -63,13 +64,14 @@ class TracedNode:
         self.node = node
         self.disk = node.directory / DISK
         self.disk.mkdir()
-        self._program = ["iotdb_cluster"] if missing_sync is None else ["tests.power_cuts.planted", missing_sync]
+        self._missing_sync = missing_sync or ""
         self._traces: list[Path] = []
 
-    def start(self) -> None:
+    def start(self, newest_format: int = NEWEST_FORMAT) -> None:
         self._traces.append(self.node.directory / "strace" / f"start{len(self._traces) + 1}")
         self._traces[-1].parent.mkdir(exist_ok=True)
-        arguments = [sys.executable, "-m", *self._program, "-s", "-c", self.node.directory / "conf"]
+        program = ["tests.power_cuts.traced", str(newest_format), self._missing_sync]
+        arguments = [sys.executable, "-m", *program, "-s", "-c", self.node.directory / "conf"]
         with output_of(self.node).open("ab") as output:
             self.node.process = subprocess.Popen(
                 [*strace.command(self._traces[-1]), *arguments],

@@ -1,16 +1,13 @@
-"""Runs a node that leaves out one kind of sync: `python -m tests.power_cuts.planted NAME NODE_ARGUMENTS...`.
+"""Lets a node leave out one kind of sync.
 
 The system calls are really missing, so the whole way from strace to the check of the points is tested.
 """
 
 import os
-import sys
 import threading
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-
-from iotdb_cluster.__main__ import main
 
 
 def skip_syncs(is_skipped: Callable[[Path], bool]) -> None:
@@ -59,7 +56,3 @@ MISSING_SYNCS = {
     "data-file": skip_data_file_syncs,
     "directory-after-rename": skip_directory_syncs_after_renames,
 }
-
-if __name__ == "__main__":
-    MISSING_SYNCS[sys.argv[1]]()
-    sys.exit(main(sys.argv[2:]))

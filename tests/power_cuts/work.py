@@ -9,6 +9,7 @@ import numpy as np
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.power_cuts.disk import Disk, Loss, read_tree
 from tests.power_cuts.history import ABSENT, BEGIN_MS, DATABASES, DEVICES, MINUTE_MS, MINUTES, Change
 from tests.power_cuts.nodes import TracedNode, is_at_rest, output_of, stop
@@ -19,6 +20,8 @@ from tests.process.conftest import wait_for
 OPERATIONS = (
     "Rename */N.parquet.tmp */N.parquet",  # a flush
     "Rename */manifest.tmp */manifest",
+    "Rename */files-N.tmp */files-N",  # a page of the catalog
+    "Remove */files-N",
     "Rename */raft/N.log */raft/N.log.tmp",  # A log segment is kept for reuse.
     "Rename */move-*.parquet.part *",
     "Remove */root.trial/N.parquet",  # a DROP
@@ -101,7 +104,7 @@ def record(cluster: LocalCluster, seed: int, missing_sync: str | None = None) ->
     """Bootstrap the cluster, do the work, and stop all nodes."""
     nodes = [TracedNode(node, missing_sync) for node in cluster.nodes]
     for node in nodes:
-        node.start()
+        node.start(NEWEST_FORMAT - 1 if node is nodes[-1] else NEWEST_FORMAT)
     cluster.wait_until_ready()
     wait_for(lambda: is_at_rest(cluster), "the bootstrap ends")
     # The last node is stopped for a while, so the client uses the others.
@@ -110,7 +113,9 @@ def record(cluster: LocalCluster, seed: int, missing_sync: str | None = None) ->
         client = Client(session, seed)
         client.create(PLANT)
         client.create(TRIAL)
-        client.work(rounds=4)
+        client.work(rounds=2)
+        _upgrade(cluster, nodes[-1])
+        client.work(rounds=2)
         _move_to_groups(cluster, client, 2)
         client.drop(TRIAL)
         client.create(TRIAL)
@@ -124,6 +129,14 @@ def record(cluster: LocalCluster, seed: int, missing_sync: str | None = None) ->
         is_equal = read_tree(each.disk) == Disk(recording.calls[each.node.name]).after_cut(Loss.NOTHING, Random(0))
         assert is_equal, f"the model has missed an operation: its files differ from those in {each.disk}"
     return recording
+
+
+def _upgrade(cluster: LocalCluster, traced: TracedNode) -> None:
+    """The last node of the earlier format is upgraded. The next job of each store then migrates its manifest."""
+    stop([traced])
+    traced.start()
+    cluster.wait_until_ready()
+    wait_for(lambda: all(report_of(node).cluster_format == NEWEST_FORMAT for node in cluster.nodes), "the upgrade")
 
 
 def _move_to_groups(cluster: LocalCluster, client: Client, count: int) -> None:
