@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, NEWEST_FORMAT
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.conftest import wait_for
 from tests.sim.cluster.two_sites import saved_points
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.long]
 THIS = Release(PROJECT, NEWEST_FORMAT)
 
 
-@pytest.fixture(scope="module", params=[FORMAT_6, FORMAT_7])
+@pytest.fixture(scope="module", params=[FORMAT_6, FORMAT_7, FORMAT_8])
 def old(request, tmp_path_factory):
     return Release.unpacked(request.param, tmp_path_factory.mktemp("release"))
 

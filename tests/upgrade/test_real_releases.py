@@ -104,6 +104,7 @@ def assert_nothing_is_lost(machine, writers):
         (5, "0.4.0", None),
         (6, "0.5.0", None),
         (7, "0.6.0", None),
+        (8, "0.7.0", None),
     ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
@@ -164,7 +165,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
-@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7])
+@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8])
 def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, number):
     """The centre and the sender keep the earlier release. The first node also goes back to it once."""
     old = Release.unpacked(number, tmp_path)
