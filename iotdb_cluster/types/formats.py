@@ -135,6 +135,7 @@ class Feature(Enum):
     STORED_PARTITIONS = FORMAT_9, "manifests with partitions, pages and the facts of files"
     OWN_INSTALLS = FORMAT_9, "installs of moves that leave the files to each member"
 
+    SUMMARIES = FORMAT_9, "summaries of data files"
     CHECK_POSITION = FORMAT_9, "a saved position for the check of a node's files"
 
     PROGRESS_NOTES = FORMAT_9, "notes that a request advances"

@@ -50,6 +50,7 @@ from iotdb_cluster.protocol.rpc.transport import Transport
 from iotdb_cluster.server.node.directory import NodeDirectory
 from iotdb_cluster.server.node.meta_start import MetaStart
 from iotdb_cluster.server.node.reports.reporting import node_report
+from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.node.wiring import Controllers
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.refusal_log import RefusalLog
@@ -352,6 +353,10 @@ class ClusterNode:
     async def look_after_files(self) -> None:
         """Check the files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
         await self._controllers.repairs.run(self._end)
+
+    async def keep_summaries(self) -> None:
+        """Write the summaries of old files; runs beside `live`, and returns soon after `end`."""
+        await SummaryKeeper(self.context, self.cluster, self.groups, self._end).run()
 
     async def compute_windows(self) -> None:
         """Run continuous queries, and expire points; runs beside `live`, and returns soon after `end`."""

@@ -129,6 +129,7 @@ class NodeProcess:
                 ("life", self._node.live),
                 ("moves", self._node.move_slots),
                 ("files", self._node.look_after_files),
+                ("summaries", self._node.keep_summaries),
                 ("continuous_queries", self._node.compute_windows),
             )
         }

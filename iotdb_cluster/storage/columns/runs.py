@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.coded_texts import CodedTexts
-from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.types.devices import LOW_BITS
 
@@ -31,6 +31,10 @@ class RunStatistics(NamedTuple):
     first: Times
     last: Times
     partials: Mapping[str, Values]
+
+    def where(self, kept: Positions | Mask) -> "RunStatistics":
+        partials = {name: values[kept] for name, values in self.partials.items()}
+        return RunStatistics(self.runs[kept], self.counts[kept], self.first[kept], self.last[kept], partials)
 
 
 def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:

@@ -63,6 +63,14 @@ class StoreSettings:
     """Size of the cache of the indexes of files."""
     start_files: int = 64
     """A start verifies the footers of so many of the latest files, and loads their indexes."""
+    stretch_files: int = 32
+    """A reader of a long range takes whole partitions with about so many files at a time."""
+    summary_files: int = 64
+    """A summary describes about so many files. Newer ones have none until they are as many."""
+    summary_runs: int = 1 << 19
+    """A summary has at most so many hours times series. Its writer takes about 200 bytes of memory for each."""
+    summary_hour_points: int = 256
+    """A summary has hours if its series have so many points an hour. Each hour of a series takes up to 30 bytes."""
     column_cache_bytes: int = 32 * MIB
     """Size of the cache of decoded columns, for single values and for devices that share a row group."""
     statistics_cache_bytes: int = 8 * MIB

@@ -690,6 +690,7 @@ class GroupStore(StoreReads):
     def drop(self) -> None:
         """Remove the whole directory. The store must not be used afterwards."""
         self.history.close()
+        self.summaries.close()
         self._place.disk.remove_directory(self._place.directory)
 
     def _load(self) -> None:

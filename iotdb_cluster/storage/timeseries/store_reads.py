@@ -3,6 +3,8 @@
 import weakref
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from itertools import chain
 from typing import TypeVar
 
@@ -13,18 +15,22 @@ from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, ReadCache
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.extent import Extent, extent_of
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, last_in, open_reader
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, open_reader
+from iotdb_cluster.storage.timeseries.read.series_segments import last_in
+from iotdb_cluster.storage.timeseries.read.timeline import Timeline
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
@@ -40,6 +46,9 @@ _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
 """Clients repeat the same statements. Results with more series are not kept."""
 
+_LISTED_FILES_MAX = 256
+"""`devices_between` only saves work, so it loads the indexes of about so many files at most."""
+
 Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
 Found = TypeVar("Found")
 
@@ -49,6 +58,7 @@ class StoreReads:
 
     def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
         self._access = access
+        self.summaries = SummaryDirectory(access.opened.disk, access.opened.directory)
         self._state = StoreState(settings)
         self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
         """The last results of `series`, each with the version of the schema."""
@@ -199,11 +209,11 @@ class StoreReads:
 
         Raise `ValueRefused` or `Unsupported` if the filter does not fit the type of the series.
         """
-        view = self._state.view(path)
+        view = self._view(path)
         if view is None:
             if condition is not None:
                 check_filter(condition, None)
-            return SeriesReader(None, [], None)
+            return SeriesReader()
         try:
             if condition is not None:
                 check_filter(condition, view.data_type)
@@ -219,16 +229,16 @@ class StoreReads:
         `series` is the number of series that will be read.
         """
         views = self._state.database_views(devices, series)
-        return [self._pinned(DatabaseReader(view, self._access), [view.files]) for view in views]
+        return [self._pinned(DatabaseReader(view, self._access, self.summaries), [view.files]) for view in views]
 
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
         """At least the devices of a database that have points between two times, by the indexes of its sources.
 
-        None if they may be `too_many`, or if the database is not here.
+        None if they may be `too_many`, if the range is long, or if the database is not here.
         """
         with self._state.lock:
             found = self._state.databases.get(database)
-            if found is None:
+            if found is None or Timeline(database, found.files, None).is_long(first, last, _LISTED_FILES_MAX):
                 return None
             files = found.files
             memory = [*found.frozen.open_parts(), *found.active.open_parts()]
@@ -239,6 +249,28 @@ class StoreReads:
         )
         try:
             return _union(chain(in_files, in_memory), too_many)
+        finally:
+            self._unpin([files])
+
+    def has_summaries(self, device: str, first: int, last: int) -> bool:
+        """True if a range is long, and the database of a device has summaries of some of its times."""
+        with self._state.lock:
+            known = self._state.schema.devices.get(device)
+            if known is None:
+                return False
+            timeline = Timeline(known.database, self._state.databases[known.database].files, self.summaries)
+        return timeline.is_long(first, last) and bool(timeline.coverage().between(first, last))
+
+    @contextmanager
+    def pinned_files(self, database: str) -> Iterator[tuple[FileSet, FileAccess]]:
+        """The present files of a database, for work in the background. Its reads displace nothing from the caches."""
+        with self._state.lock:
+            files = (self._state.databases.get(database) or Database(database)).files
+            self._state.pins.add([files])
+        access = self._access
+        caches = (ReadCache(each.limit_bytes) for each in (access.cache, access.statistics, access.indexes))
+        try:
+            yield files, FileAccess(access.opened, *caches)
         finally:
             self._unpin([files])
 
@@ -275,9 +307,14 @@ class StoreReads:
 
         return self._look(path, find)
 
+    def _view(self, path: str) -> SeriesView | None:
+        """The caller must release the files of the view."""
+        view = self._state.view(path)
+        return None if view is None else replace(view, summaries=self.summaries)
+
     def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
         """Find something in the current state of a series. None if the series does not exist."""
-        view = self._state.view(path)
+        view = self._view(path)
         if view is None:
             return None
         try:

@@ -190,6 +190,9 @@ class Process:
                 partition_cells=12,
                 page_files=2,
                 start_files=3,
+                stretch_files=2,
+                summary_files=2,
+                summary_hour_points=1,
                 partitions_per_day=86_400_000 // 32,
             ),
             moves=owner.moves,
@@ -440,6 +443,7 @@ class SimNode:
             return
         self.run(process.node.live(), self._live_ended)
         self.run(process.node.look_after_files(), self._work_ended)
+        self.run(process.node.keep_summaries(), self._work_ended)
         self.run(process.node.compute_windows(), self._work_ended)
         if self.moves is not None:
             self.run(process.node.move_slots(), self._work_ended)

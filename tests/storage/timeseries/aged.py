@@ -31,6 +31,8 @@ class CountingDisk(MemoryDisk):
     def forget_counts(self):
         self.opened = set()
         self.written = Counter()
+        self.reads = []
+        """The path and the size of each read, and of each file that was mapped."""
 
     @property
     def opened_data_files(self):
@@ -42,10 +44,13 @@ class CountingDisk(MemoryDisk):
 
     def read(self, path, offset=0, length=None):
         self.opened.add(path)
-        return super().read(path, offset, length)
+        data = super().read(path, offset, length)
+        self.reads.append((path, len(data)))
+        return data
 
     def view(self, path):
         self.opened.add(path)
+        self.reads.append((path, self.size(path)))
         return super().view(path)
 
     def reader(self, path):

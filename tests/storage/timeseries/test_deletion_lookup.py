@@ -7,11 +7,12 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.read import deletion_lookup
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.patterns import Pattern

@@ -14,7 +14,8 @@ from iotdb_cluster.server.query.remote.last_point_bytes import (
     encode_last_points,
     encode_series,
 )
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, SeriesTable
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import split_series

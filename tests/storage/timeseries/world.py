@@ -56,6 +56,7 @@ SETTINGS = StoreSettings(
     partitions_per_day=86_400_000 // 4,
     page_files=2,
     start_files=2,
+    stretch_files=2,
     index_cache_bytes=20_000,
     compact_at_tiers=2,
     compact_at_deletions=2,
@@ -326,4 +327,5 @@ class World:
             self.store.release(snapshot)
             left = set(self.disk.files) - named - {"data/7/manifest", "data/7/checksums"}
             left -= {f"data/7/{page.name}" for page in self.store._catalog.page_files.values()}
+            left = {name for name in left if not name.startswith("data/7/summaries/")}
             assert all(name.startswith("data/7/schema-") for name in left) and len(left) <= 1

@@ -9,6 +9,7 @@ import structlog
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregators import (
+    LAST_FUNCTIONS,
     Aggregator,
     ConcurrentAggregator,
     SequentialAggregator,
@@ -27,6 +28,7 @@ from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
@@ -107,11 +109,18 @@ def aggregator_of(
         read, last_point = partial(sources.read, series), partial(sources.last_point, series)
         return stored_aggregator(asked, at, windows, read, last_point, context)
 
+    def is_summarized(at: int) -> bool:
+        """Only scans take aggregates from summaries. A reader finds a last point faster, and skips by values."""
+        times = filters.of(at)
+        if (windows is None and plan.wanted[at] <= LAST_FUNCTIONS) or (times and not is_time_range(times)):
+            return False
+        return sources.has_summaries(plan.series[at], *time_bounds(times))
+
     may_read_alone = filters.are_enough(len(plan.series)) and not Grid.of(windows).overlaps
     parts: list[Aggregator] = []
     for group, positions in plan.groups.items():
         has_readers = may_read_alone and sources.is_local(group)
-        wants_scan = not has_readers or has_many_series(len(positions))
+        wants_scan = not has_readers or has_many_series(len(positions)) or any(map(is_summarized, positions))
         if wants_scan and can_scan(sources.node) and can_scan_aggregates(plan, condition, spare_tests=0):
             scanned = scan_condition(condition, plan.series)
             parts.append(ScanAggregator(partial(DeviceCursor, sources.finder), plan.scans_of(group), scanned))

@@ -24,8 +24,9 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import ROOT, series_path, split_series
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, Properties, TimeseriesSchema

@@ -31,8 +31,9 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.formats import Feature
@@ -258,7 +259,7 @@ class _Batch:
                 own = np.array([positions[device] for device in reader.devices])
                 for key, _ in feeds:
                     reader.widened.check_current(key, reader.devices)
-                chunks = OrderedChunks(reader, self._first, self._last)
+                chunks = OrderedChunks(reader, self._first, self._last, self._sources.context.check)
                 for places, page in chunks.pages(list(dict.fromkeys(key for key, _ in feeds))):
                     self._add(page, feeds, rows[own[places]])
                 is_read[np.delete(own, chunks.unordered)] = True

@@ -8,7 +8,8 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, rea
 from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.schema import DataType
 
 _SERIES_BYTES = 64

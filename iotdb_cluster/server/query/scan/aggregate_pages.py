@@ -1,6 +1,7 @@
 """Answers a scan of devices that has an aggregation (docs/internals/reads.md, "Aggregates of a scan")."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial, reduce
 from operator import or_
@@ -9,12 +10,15 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.server.query.scan.group_tables import Bins, FilledBins, GroupTable
+from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable, partials_for
+from iotdb_cluster.server.query.scan.hourly import hours_have
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
+from iotdb_cluster.server.query.scan.summary_aggregator import SummaryAggregator, windows_suit_hours
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, between
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
@@ -27,7 +31,10 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
     text_bytes_of,
 )
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+from iotdb_cluster.storage.timeseries.read.summary_reader import SummaryReader
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
+from iotdb_cluster.storage.timeseries.summaries.summary import SummaryUnusable
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -39,6 +46,9 @@ _MOST_WINDOWS = 1 << 48
 
 _EMPTY_BINS_PER_ROW = 4
 """With more bins than this for each row, it is faster to find the filled ones first."""
+
+_LEAST_SUMMARY_HOURS = 256
+"""A page from summaries takes only so many groups that it has room for these hours. It unpacks whole summaries."""
 
 _OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})
 _OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
@@ -89,20 +99,30 @@ class _PageAggregator:
         if is_one_page and (functions <= _OF_NEWEST or functions <= _OF_OLDEST):
             page = self._page_of_edge(limits, newest_first=functions <= _OF_NEWEST)
         else:
-            page = self._page_of_all(limits, most_bins)
+            page = self._page_of_summaries(limits, most_bins) or self._page_of_stretch(limits, most_bins)
         text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
         if len(page.times) > 1 and text_bytes > limits.text_bytes:
             raise TextsTooLong(len(page.times) * self._row_cells)
         return page
 
-    def _parts(self, first: int, last: int, places: Positions | None = None) -> Positions:
-        parts = self._reader.parts(first, last, places=places)
+    def _parts(self, stretch: Stretch, places: Positions | None = None) -> Positions:
+        parts = self._reader.parts(*stretch, places=places)
         return parts if self._filter is None else self._filter.candidates(self._reader, parts)
 
-    def _page_of_all(self, limits: PageLimits, most_bins: int) -> DevicePage:
-        parts = self._parts(self._scan.first, self._scan.last)
-        if not len(parts):
+    def _page_of_stretch(self, limits: PageLimits, most_bins: int) -> DevicePage:
+        """Aggregate the first stretch of the range. The caller asks for the later ones."""
+        for stretch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
+            parts = self._parts(stretch)
+            if len(parts) or stretch.files:
+                break
+        else:
             return empty_page(len(self._scan.devices))
+        page = self._page_of_parts(parts, limits, most_bins) if len(parts) else empty_page(len(self._scan.devices))
+        if page.resume is None and stretch.last < self._scan.last:
+            return replace(page, resume=stretch.last + 1)
+        return page
+
+    def _page_of_parts(self, parts: Positions, limits: PageLimits, most_bins: int) -> DevicePage:
         parts, extent = self._first_extent(parts, most_bins, READ_PER_PAGE_CELL * limits.cells)
         fill = partial(self._fill, parts, extent.grid, limits)
         bins = Bins(self._group_of, int(self._group_starts.searchsorted(extent.device_count)), extent.grid.count)
@@ -125,16 +145,89 @@ class _PageAggregator:
         is_in_kind = {key: np.array([key in kind for kind in kinds]) for key in self._functions}
         bins = Bins(self._group_of, len(self._group_starts), 1)
         tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
-        for span in self._reader.spans(self._scan.first, self._scan.last, newest_first=newest_first):
-            lacking = {
-                key: is_in_kind[key][kind_of] & (each.count == 0)[self._group_of] for key, each in tables.items()
-            }
+        lacking = {key: is_in_kind[key][kind_of] for key in tables}
+        spans = self._reader.spans(
+            self._scan.first, self._scan.last, lambda: self._series_of(lacking), newest_first=newest_first
+        )
+        for span in spans:
+            self._pages.check()
             unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
-            if not unfinished:
-                break
             places = np.flatnonzero(reduce(or_, lacking.values()))
-            self._fill(self._parts(*span, places), Grid(1), limits, unfinished)
+            self._fill(self._parts(span, places), Grid(1), limits, unfinished)
+            for table in unfinished:
+                lacking[table.key] &= (table.count == 0)[self._group_of]
+            if not any(lacking[table.key].any() for table in unfinished):
+                break
         return self._page_of(tables, bins, _Extent(len(self._scan.devices), Grid(1)))
+
+    def _series_of(self, lacking: Mapping[ColumnKey, Mask]) -> SeriesTable:
+        """The series that decide the results of some columns and devices. A condition needs whole rows."""
+        if self._filter is not None:
+            return self._reader.rows_of(np.flatnonzero(reduce(or_, lacking.values())))
+        key_of, device_of = np.array(list(lacking.values())).nonzero()
+        return SeriesTable(self._reader.devices, list(lacking), device_of, key_of).take(np.arange(len(key_of)))
+
+    # ---- from summaries
+
+    def _page_of_summaries(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
+        """A page that begins with the range, and goes on as long as summaries answer for most times.
+
+        None if they cannot help, or if they lack the digits for an exact sum. A damaged summary is left out.
+        """
+        if not self._suits_summaries():
+            return None
+        while True:
+            with suppress(SummaryUnusable):
+                return self._summarized_page(limits, most_bins)
+
+    def _suits_summaries(self) -> bool:
+        timeline, aggregation = self._reader.timeline, self._aggregation
+        return (
+            self._filter is None
+            and timeline.is_long(self._scan.first, self._scan.last)
+            and windows_suit_hours(aggregation.width, aggregation.origin, hour_length(timeline.files.settings))
+            and all(hours_have(key[1], list(partials_for(own))) for key, own in self._functions.items())
+        )
+
+    def _summarized_page(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
+        reader = self._reader
+        first = reader.first_stored_time(self._scan.first, self._scan.last)
+        if first is None:
+            return None
+        group_count, grid, last = self._summarized_extent(first, most_bins)
+        summaries = reader.timeline.coverage().between(first, last)
+        if not summaries:
+            return None
+        if any(not EXACT_SUM.isdisjoint(functions) for functions in self._functions.values()):
+            # The page may turn out to be useless, so it must not cost more than the one that replaces it.
+            last = min(last, summaries[0].index.last)
+        bins = Bins(self._group_of, group_count, grid.count)
+        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        places = np.flatnonzero(self._group_of < group_count)
+
+        def add_files(stretch: Stretch) -> None:
+            if len(parts := self._parts(stretch, places)):
+                self._fill(parts, grid, limits, list(tables.values()))
+
+        counts_rows = PartialFunction.COUNT in self._functions[ROW]
+        summarized = SummaryReader(self._pages, places, first, last, counts_rows=counts_rows)
+        last = SummaryAggregator(summarized, tables, grid, add_files).fill()
+        if any(table.may_have_rounded for table in tables.values()):
+            return None
+        device_count = int(np.append(self._group_starts, len(self._scan.devices))[group_count])
+        has_more = last < self._scan.last and reader.first_stored_time(last + 1, self._scan.last) is not None
+        return self._page_of(tables, bins, _Extent(device_count, grid, last + 1 if has_more else None))
+
+    def _summarized_extent(self, first: int, most_bins: int) -> tuple[int, Grid, int]:
+        """The number of groups of a page, its windows, and its last time."""
+        width = self._aggregation.width
+        if not width:
+            return min(len(self._group_starts), most_bins), Grid(1), self._scan.last
+        last = min(self._scan.last, self._reader.max_time)
+        least_length = min(last - first, _LEAST_SUMMARY_HOURS * hour_length(self._reader.timeline.files.settings))
+        group_count = min(len(self._group_starts), max(1, most_bins // (least_length // width + 2)))
+        grid, grid_last = self._windows_from(first, last, most_bins // group_count)
+        return group_count, grid, min(grid_last, self._scan.last)
 
     # ---- what fits into a page
 
@@ -155,7 +248,7 @@ class _PageAggregator:
             parts = parts[devices < device_count]
         if not self._aggregation.width:
             return parts, _Extent(device_count, Grid(1))
-        grid, last = self._first_windows(parts, most_windows)
+        grid, last = self._windows_from(int(parts[:, FIRST].min()), int(parts[:, LAST].max()), most_windows)
         if last >= int(parts[:, LAST].max()):
             return parts, _Extent(device_count, grid)
         resume = self._first_time(between(parts, last + 1, GREATEST_TIME))
@@ -176,17 +269,16 @@ class _PageAggregator:
         windows = (last - first).view(np.uint64) // np.uint64(width) + 2.0
         return np.where(windows < rows, windows, rows)
 
-    def _first_windows(self, parts: Positions, most_windows: int) -> tuple[Grid, int]:
-        """The windows from the first time of some parts on, and the last time that they cover."""
+    def _windows_from(self, first: int, last: int, most_windows: int) -> tuple[Grid, int]:
+        """The first windows for a range of times, and the last time that they cover."""
         width = self._aggregation.width
-        first = int(parts[:, FIRST].min())
         start = first - (first - self._aggregation.origin) % width
         if start < LEAST_TIME:
             # No grid can begin there, so this window gets a page of its own.
             return Grid(1), start + width - 1
-        count = min(most_windows, (int(parts[:, LAST].max()) - start) // width + 1)
-        last = min(GREATEST_TIME, start + count * width - 1)
-        return Grid(count, Windows(start, last, width, width)), last
+        count = min(most_windows, (last - start) // width + 1)
+        end = min(GREATEST_TIME, start + count * width - 1)
+        return Grid(count, Windows(start, end, width, width)), end
 
     def _first_time(self, parts: Positions) -> int | None:
         """The time of the first stored row, so that the next page skips a gap at once."""

@@ -8,8 +8,8 @@ import numpy as np
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, merged_times
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import Values, blank
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
 from iotdb_cluster.types.devices import LOW_BITS, PartialFunction
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
@@ -22,10 +22,15 @@ PARTIAL_NAMES = {
     PartialFunction.FIRST: "first",
     PartialFunction.LAST: "last",
 }
-_EXACT_SUM = frozenset({PartialFunction.SUM_HIGH, PartialFunction.SUM_LOW})
+EXACT_SUM = frozenset({PartialFunction.SUM_HIGH, PartialFunction.SUM_LOW})
 _WITH_TIMES = frozenset(
     {PartialFunction.MIN_TIME, PartialFunction.MAX_TIME, PartialFunction.FIRST, PartialFunction.LAST}
 )
+
+
+def partials_for(functions: Collection[PartialFunction]) -> set[str]:
+    """The partial aggregates of runs that some functions need, apart from those for an exact sum."""
+    return {PARTIAL_NAMES[function] for function in functions if function in PARTIAL_NAMES}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +95,9 @@ class GroupTable:
         self._bins = bins
         self._min_time = np.full(len(bins) if self.needs_times else 0, GREATEST_TIME)
         self._max_time = np.full(len(self._min_time), LEAST_TIME)
-        names = {PARTIAL_NAMES[function] for function in functions if function in PARTIAL_NAMES}
+        names = partials_for(functions)
         self._values = {name: blank(len(bins), DataType.DOUBLE if name == "sum" else key[1]) for name in names}
-        self._has_exact_sum = not _EXACT_SUM.isdisjoint(functions)
+        self._has_exact_sum = not EXACT_SUM.isdisjoint(functions)
         self._high, self._low = np.zeros((2, len(bins) if self._has_exact_sum else 0), np.int64)
         if self._has_exact_sum:
             names |= {"high sum", "low sum"} if splits_integers else {"sum", "least", "greatest"}

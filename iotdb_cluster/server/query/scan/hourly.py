@@ -9,10 +9,10 @@ from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
 from iotdb_cluster.types.schema import DataType
 
 _KEPT_SHARE = 0.25

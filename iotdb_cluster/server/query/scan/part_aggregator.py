@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_f
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -28,7 +29,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 )
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows
+from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existing_rows
 from iotdb_cluster.types.schema import DataType
 
 SHORTER = 16

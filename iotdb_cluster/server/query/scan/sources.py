@@ -22,7 +22,7 @@ from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node
-from iotdb_cluster.types.paths import WILDCARD, series_path
+from iotdb_cluster.types.paths import WILDCARD, series_path, split_series
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
@@ -152,7 +152,7 @@ class Sources:
         reader.close()
         check_not_widened(series.path, series.data_type, reader.data_type)
         # The series was deleted after it was found. One of another type is a new series with the same name.
-        return SeriesReader(None, [], None)
+        return SeriesReader()
 
     def open_devices(self, by_group: Mapping[GroupId, Collection[str]], count: int) -> list[DatabaseReader]:
         """Open devices of local data groups, to read `count` series.
@@ -168,6 +168,10 @@ class Sources:
                 reader.close()
             raise
         return found
+
+    def has_summaries(self, series: KnownSeries, first: int, last: int) -> bool:
+        """True if summaries of this node may answer for a series between two times."""
+        return self._member(series.group).store.has_summaries(split_series(series.path)[0], first, last)
 
     def can_search_last_points(self, group: GroupId) -> bool:
         return self.is_local(group) or supports(self.node.cluster.state.format, Feature.DEVICE_SCANS)

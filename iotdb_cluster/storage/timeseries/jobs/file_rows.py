@@ -9,13 +9,13 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 
 _MAPPED_BYTES = 2 << 20

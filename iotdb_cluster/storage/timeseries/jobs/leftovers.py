@@ -6,6 +6,7 @@ from threading import Lock
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, SEALED_SUFFIX, recorded_moves
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
+from iotdb_cluster.storage.timeseries.summaries.directory import SUMMARIES_DIRECTORY
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import nodes_of
 
@@ -23,7 +24,7 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
     """
     named = {*manifest.paths, *more}
     kept_directories = {database.path for database in manifest.databases}
-    kept_names = {MANIFEST_FILE, CHECKSUMS_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
+    kept_names = {MANIFEST_FILE, CHECKSUMS_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, SUMMARIES_DIRECTORY, *named}
     moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)
     for name in disk.list_directory(directory):
         if name in kept_names:

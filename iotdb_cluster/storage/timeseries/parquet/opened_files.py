@@ -72,6 +72,10 @@ class OpenedFiles:
         finally:
             self._give_back(path, file)
 
+    @property
+    def damaged_paths(self) -> frozenset[str]:
+        return frozenset(self._health.damaged)
+
     def note_checked(self, path: str) -> None:
         """All bytes of a file could be read and are right. From now on, it is mapped."""
         self._health.unchecked.discard(path)

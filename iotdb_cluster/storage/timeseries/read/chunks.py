@@ -16,7 +16,7 @@ from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank, native
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
-from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
+from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.types.helpers.frozen import value
@@ -72,20 +72,27 @@ class Source(Protocol):
 
 
 class FileSource:
-    """A data file. Its chunks are row groups."""
+    """A data file. Its chunks are row groups. Its index is loaded when it is first needed."""
 
-    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
-        self._reader = FileReader(access, file, index)
+    def __init__(self, access: FileAccess, file: DataFile) -> None:
+        self.file = file
         self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
-        self.has_statistics = self._reader.has_statistics
+        self._access = access
+        self._opened: FileReader | None = None
 
     @property
     def reader(self) -> FileReader:
         """For what only files have, such as hourly statistics."""
-        return self._reader
+        if self._opened is None:
+            self._opened = FileReader(self._access, self.file, self._access.index_of(self.file))
+        return self._opened
+
+    def has_statistics(self, rows: Positions) -> Mask:
+        """True for parts with these numbers of rows if they have statistics."""
+        return np.asarray(self.reader.has_statistics(rows))
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
-        index = self._reader.index
+        index = self.reader.index
         starts, parts = index.part_starts, index.parts
         if devices == index.devices:
             found, device = np.arange(starts.at(len(devices))), np.repeat(np.arange(len(devices)), np.diff(starts[:]))
@@ -110,11 +117,11 @@ class FileSource:
         ))  # fmt: skip
 
     def times(self, chunk: int) -> Times:
-        return self._reader.whole_columns(chunk, [None], keep=True)[0].values
+        return self.reader.whole_columns(chunk, [None], keep=True)[0].values
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
-        here = [key for key in keys if self._reader.index.position_of(key) is not None]
-        found = dict(zip(here, self._reader.whole_columns(chunk, here, keep=keep), strict=True))
+        here = [key for key in keys if self.reader.index.position_of(key) is not None]
+        found = dict(zip(here, self.reader.whole_columns(chunk, here, keep=keep), strict=True))
         return [found.get(key) for key in keys]
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
@@ -125,7 +132,7 @@ class FileSource:
         return self._fills(parts, key) <= {Fill.NONE}
 
     def _fills(self, parts: Positions, key: ColumnKey) -> set[str]:
-        index = self._reader.index
+        index = self.reader.index
         position = index.position_of(key)
         if position is None:
             return {Fill.NONE}
@@ -133,16 +140,16 @@ class FileSource:
         return {index.fills[pattern][position - len(FIXED_COLUMNS)] for pattern in patterns}
 
     def rows(self, chunk: int) -> int:
-        return self._reader.index.row_groups[chunk]
+        return self.reader.index.row_groups[chunk]
 
     def key_of(self, chunk: int) -> Hashable:
         """Equal for equal stored values, as this source shows them."""
-        return self._reader.file.directory_path, chunk
+        return self.file.directory_path, chunk
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""
-        has_column = self._reader.index.position_of(key) is not None
-        return self._reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
+        has_column = self.reader.index.position_of(key) is not None
+        return self.reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
 
     def bounds(self, parts: Positions, key: ColumnKey) -> Bounds:
         """What is known of the values of a column in some parts, without decoding them."""
@@ -150,11 +157,11 @@ class FileSource:
         is_empty = self.is_empty(parts, key)
         if is_empty or key[1] is DataType.TEXT:
             return Bounds(np.full(len(parts), not is_empty), np.empty(0, np.int64), no_values, no_values)
-        is_unknown = ~np.asarray(self.has_statistics(self._reader.index.parts.rows[parts[:, NUMBER]]))
+        is_unknown = ~self.has_statistics(self.reader.index.parts.rows[parts[:, NUMBER]])
         (described,) = (~is_unknown).nonzero()
         found = [(described[:0], no_values, no_values)]
         if len(described):
-            own = self._reader.statistics(parts[described, NUMBER], key[0], ("least", "greatest"))
+            own = self.reader.statistics(parts[described, NUMBER], key[0], ("least", "greatest"))
             found.append((described[own.runs], own.partials["least"], own.partials["greatest"]))
         return Bounds(is_unknown, *map(np.concatenate, zip(*found, strict=True)))
 

@@ -11,6 +11,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -100,6 +101,7 @@ class SeriesView:
     files: FileSet
     memory: tuple[SeriesMemory, ...]
     deletions: tuple[Deletion, ...]
+    summaries: SummaryDirectory | None = None
 
     @property
     def data_type(self) -> DataType:

@@ -4,6 +4,7 @@ Sources are never merged. Each one is read by itself, without the points that ar
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import replace
 from hashlib import blake2b
 from itertools import pairwise, repeat
 
@@ -12,10 +13,12 @@ import numpy as np
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
+from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -38,29 +41,42 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 )
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, deletion_lookup
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
+from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
+from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+Wanted = Callable[[], SeriesTable]
+"""Tells which series a walk still looks for."""
+
+_PARTS_OF_A_STRETCH = 1 << 18
+"""With very many devices, a stretch has fewer files, so that its table of parts takes about 20 MB at most."""
 
 
 class DatabaseReader:
     """Some devices of one database as they were when the reader was opened.
 
-    Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
+    A table of parts takes memory for each device in each file. So a caller asks for the parts of one stretch of time
+    after the other (`walk`, `spans`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
     """
 
-    def __init__(self, view: DatabaseView, access: FileAccess) -> None:
+    def __init__(self, view: DatabaseView, access: FileAccess, summaries: SummaryDirectory | None = None) -> None:
         self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
         self.widened = view.widened
         """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
+        self.timeline = Timeline(view.database, view.files, summaries)
+        self._view = view
         self._access = access
         self._deletions = view.deletions
-        self._lookup = deletion_lookup(self.devices, view.deletions)
-        self._files = list(file_sources(view, access))
+        self.lookup = deletion_lookup(self.devices, view.deletions)
+        self._files: list[FileSource] = []
+        """The files of the last table of parts."""
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
-        self._sources: list[Source] = [*self._files, *self._blocks]
+        self._sources: list[Source] = [*self._blocks]
         """The oldest comes first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
         """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
@@ -74,7 +90,8 @@ class DatabaseReader:
 
     def close(self) -> None:
         """Release files and memory. A second call does nothing."""
-        self._sources, self._blocks = [], []
+        self._sources, self._files, self._blocks = [], [], []
+        self._view = replace(self._view, memory=())
         action, self._on_close = self._on_close, None
         if action is not None:
             action()
@@ -84,28 +101,34 @@ class DatabaseReader:
         view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
         return DatabaseReader(view, self._access)
 
-    def spans(self, first: int, last: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
-        """Divide a range of times from one end on, so that each span meets about twice as many new sources."""
-        sources = [each for each in self._sources if each.min_time <= last and first <= each.max_time]
-        edges = sorted([each.max_time if newest_first else each.min_time for each in sources], reverse=newest_first)
-        count = 1
-        while count < len(edges):
-            edge = edges[count]
-            if newest_first and edge < min(last, edges[0]):
-                yield edge + 1, last
-                last = edge
-            elif not newest_first and edge > max(first, edges[0]):
-                yield first, edge - 1
-                first = edge
-            count *= 2
-        yield first, last
+    def walk(
+        self, first: int, last: int, wanted: Wanted | None = None, *, newest_first: bool = False
+    ) -> Iterator[Stretch]:
+        """Divide a range of times into stretches whose parts fit into memory. See `Timeline.walk`."""
+        most_files = min(self.timeline.files.settings.stretch_files, 1 + _PARTS_OF_A_STRETCH // len(self.devices))
+        points = None if wanted is None else WantedPoints(wanted)
+        return self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files)
 
-    def parts(self, first: int, last: int, *, places: Positions | None = None) -> Positions:
+    def spans(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[Stretch]:
+        """Like `walk`, for a search that mostly ends early. Each span meets about twice as many new sources."""
+        for stretch in self.walk(first, last, wanted, newest_first=newest_first):
+            for span in _growing_spans(stretch, self._blocks, newest_first=newest_first):
+                yield stretch.narrowed(*span)
+
+    def rows_of(self, places: Positions | None = None) -> SeriesTable:
+        """For a walk that wants all rows of the devices at some positions, or of all devices."""
+        places = np.arange(len(self.devices)) if places is None else places
+        return SeriesTable.of_column([self.devices[at] for at in places.tolist()], ROW)
+
+    def parts(
+        self, first: int, last: int, files: Sequence[DataFile] | None = None, *, places: Positions | None = None
+    ) -> Positions:
         """The parts with times between two times, both included. With `places`, only those of these devices.
 
         `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
+        The caller may name the `files` of a stretch.
         """
-        self._forget_parts()
+        self._begin_table(first, last, files)
         places = np.arange(len(self.devices)) if places is None else places
         tables = [self._parts_in(number, places, first, last) for number in range(len(self._sources))]
         table = np.concatenate([NO_PARTS, *tables])
@@ -113,26 +136,59 @@ class DatabaseReader:
             return table
         return self._with_covers(self._with_sorted_memory(table, first, last))
 
-    def last_parts(self, first: int, last: int) -> Positions:
+    def last_parts(
+        self, first: int, last: int, files: Sequence[DataFile] | None = None, *, places: Positions | None = None
+    ) -> Positions:
         """Like `parts`, but for each device only from the time at which its last part begins.
 
-        After years there are many files, and the newest ones usually have the last rows of all devices.
+        The newest sources usually have the last rows of all devices, so the others need not be opened.
         """
-        self._forget_parts()
+        self._begin_table(first, last, files)
+        places = np.arange(len(self.devices)) if places is None else places
         begins = np.full(len(self.devices), LEAST_TIME)
         """Where the last part of each device begins, as far as it is known."""
         tables = [NO_PARTS]
         for number in sorted(range(len(self._sources)), key=lambda at: self._sources[at].max_time, reverse=True):
-            wanted = np.flatnonzero(begins <= self._sources[number].max_time)
-            if not len(wanted):
+            places = places[begins[places] <= self._sources[number].max_time]
+            if not len(places):
                 break
-            tables.append(found := self._parts_in(number, wanted, first, last))
+            tables.append(found := self._parts_in(number, places, first, last))
             np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
         table = self._with_sorted_memory(np.concatenate(tables), first, last)
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
-    def _forget_parts(self) -> None:
-        del self._sources[len(self._files) + len(self._blocks) :]
+    def stored_parts(self, stretch: Stretch, places: Positions) -> Iterator[tuple[Source, Positions]]:
+        """The parts of each source by itself, for an estimate. Newer sources may replace their points."""
+        self._begin_table(*stretch)
+        for number, source in enumerate(self._sources):
+            if len(parts := self._parts_in(number, places, stretch.first, stretch.last)):
+                yield source, parts
+
+    @property
+    def max_time(self) -> int:
+        """No source has a later row."""
+        return max([self.timeline.files.max_time, *(block.max_time for block in self._blocks)])
+
+    def first_stored_time(self, first: int, last: int) -> int | None:
+        """A time of a range before which no source has rows in it. None if no source reaches into the range."""
+        sources: list[DataFile | BlockSource] = [*self._blocks, *self.timeline.first_files(first, last)]
+        times = [each.min_time for each in sources if each.min_time <= last and first <= each.max_time]
+        return max(first, min(times)) if times else None
+
+    def times_in_memory(self, first: int, last: int) -> Times:
+        """The ascending times of the rows in memory within a range. Deleted rows may count."""
+        found = [np.empty(0, TIME)]
+        for block in self._blocks:
+            if block.min_time <= last and first <= block.max_time:
+                parts = between(block.parts_of(self.devices), first, last)
+                times = block.times(0)[ranges(parts[:, BEGIN], parts[:, END] - parts[:, BEGIN])]
+                found.append(times[(first <= times) & (times <= last)])
+        return np.sort(np.concatenate(found))
+
+    def _begin_table(self, first: int, last: int, files: Sequence[DataFile] | None) -> None:
+        files = self.timeline.whole(first, last).files if files is None else files
+        self._files = list(file_sources(self._view, files, self._access))
+        self._sources = [*self._files, *self._blocks]
         self._covered = self._sharing = np.empty(0, np.int64)
         self._covers = NO_PARTS
 
@@ -148,7 +204,7 @@ class DatabaseReader:
         parts[:, SOURCE] = number
         parts[:, DEVICE] = places[parts[:, DEVICE]]
         removed = []
-        for hits in self._lookup.hits(source, parts):
+        for hits in self.lookup.hits(source, parts):
             parts[hits.places, WHOLE] = 0
             has_all_times = (hits.since <= parts[hits.places, FIRST]) & (hits.until >= parts[hits.places, LAST])
             removed.append(hits.places[has_all_times & (hits.measurements == ALL_MEASUREMENTS)])
@@ -162,6 +218,7 @@ class DatabaseReader:
         is_mixed[table[in_memory][ordered[is_overlapped], DEVICE]] = True
         for number in set(table[in_memory, SOURCE].tolist()):
             is_mixed[self._blocks[number - len(self._files)].unsorted(self.devices)] = True
+        is_mixed &= np.bincount(table[in_memory, DEVICE], minlength=len(self.devices)) > 0
         if not is_mixed.any():
             return table
         table, places = table[~(in_memory & is_mixed[table[:, DEVICE]])], np.flatnonzero(is_mixed)
@@ -242,7 +299,7 @@ class DatabaseReader:
         if is_untouched.all():
             return is_untouched
         is_untouched = ~self._is_covered(parts)
-        for hits in self._lookup.hits(source, parts):
+        for hits in self.lookup.hits(source, parts):
             is_untouched[hits.places] = False
         return is_untouched
 
@@ -283,12 +340,12 @@ class DatabaseReader:
     def _deleted_rows(self, source: Source, parts: Positions, times: Times, names: set[str]) -> dict[str, Mask]:
         """The deleted rows in some parts of a chunk: of the named measurements, and of all for `WILDCARD`."""
         deleted: dict[str, Mask] = {}
-        for hits in self._lookup.hits(source, parts):
+        for hits in self.lookup.hits(source, parts):
             begins, ends = parts[hits.places, BEGIN], parts[hits.places, END]
             begins = searched(times, begins, ends, hits.since, "left")
             ends = searched(times, begins, ends, hits.until, "right")
             for number, own in equal_numbers(hits.measurements):
-                name = self._lookup.measurements[number]
+                name = self.lookup.measurements[number]
                 if (name == WILDCARD or name in names) and (begins[own] < ends[own]).any():
                     is_deleted = _rows_within(begins[own], ends[own], len(times))
                     deleted[name] = deleted[name] | is_deleted if name in deleted else is_deleted
@@ -301,7 +358,7 @@ class DatabaseReader:
     def has_deleted_series(self, chunk: Chunk) -> bool:
         """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
         return any(
-            (hits.measurements != ALL_MEASUREMENTS).any() for hits in self._lookup.hits(chunk.source, chunk.parts)
+            (hits.measurements != ALL_MEASUREMENTS).any() for hits in self.lookup.hits(chunk.source, chunk.parts)
         )
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
@@ -335,8 +392,8 @@ class DatabaseReader:
             return None
         # Deletions have touched these parts. The key names them by their effect, so others do not change it.
         digest = blake2b(numbers.tobytes(), digest_size=16)
-        for hits in self._lookup.hits(source, parts):
-            names = list(map(self._lookup.measurements.__getitem__, hits.measurements.tolist()))
+        for hits in self.lookup.hits(source, parts):
+            names = list(map(self.lookup.measurements.__getitem__, hits.measurements.tolist()))
             digest.update(np.array([hits.places, hits.since, hits.until]).tobytes())
             digest.update(repr(names).encode())
         return source.key_of(chunk.number), len(parts), digest.digest()
@@ -349,6 +406,25 @@ class DatabaseReader:
             if isinstance(chunk.source, FileSource)
         )
         return column_bytes * (columns + 1) <= self.cache.limit_bytes
+
+
+def _growing_spans(stretch: Stretch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
+    """Divide the times of a stretch from one end on, at the first, second, fourth and so on of its sources."""
+    first, last, files = stretch
+    sources: list[DataFile | BlockSource] = [*files, *blocks]
+    sources = [each for each in sources if each.min_time <= last and first <= each.max_time]
+    edges = sorted([each.max_time if newest_first else each.min_time for each in sources], reverse=newest_first)
+    count = 1
+    while count < len(edges):
+        edge = edges[count]
+        if newest_first and edge < min(last, edges[0]):
+            yield edge + 1, last
+            last = edge
+        elif not newest_first and edge > max(first, edges[0]):
+            yield first, edge - 1
+            first = edge
+        count *= 2
+    yield first, last
 
 
 def _are_in_order(sources: Sequence[Source]) -> bool:

@@ -35,6 +35,7 @@ class Hits(NamedTuple):
     until: Times
     measurements: Positions
     """The position of the deleted measurement in `DeletionLookup.measurements`."""
+    numbers: Positions
 
 
 class DeletionLookup:
@@ -59,12 +60,19 @@ class DeletionLookup:
         members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
         self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))
 
+    def has_any_between(self, first: int, last: int) -> bool:
+        return self._last_number is not None and bool(((self._since <= last) & (self._until >= first)).any())
+
     def hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
         """The deletions that meet some parts of a source between their `FIRST` and `LAST`, usually in one batch."""
-        if self._last_number is None or self._last_number <= source.clean or not len(parts):
+        return self.hits_after(source.clean, source.min_time, source.max_time, parts)
+
+    def hits_after(self, clean: int, first: int, last: int, parts: Positions) -> Iterator[Hits]:
+        """Like `hits`, for the deletions after the number `clean`, and for parts that lie between two times."""
+        if self._last_number is None or self._last_number <= clean or not len(parts):
             return
-        is_in_span = (self._since <= source.max_time) & (self._until >= source.min_time)
-        (entries,) = (is_in_span & (self._numbers > source.clean)).nonzero()
+        is_in_span = (self._since <= last) & (self._until >= first)
+        (entries,) = (is_in_span & (self._numbers > clean)).nonzero()
         if not len(entries):
             return
         of_set = np.bincount(self._sets[entries], minlength=self._set_count)
@@ -77,7 +85,9 @@ class DeletionLookup:
             is_met = (self._since[own] <= parts[places, LAST]) & (self._until[own] >= parts[places, FIRST])
             if is_met.any():
                 own = own[is_met]
-                yield Hits(places[is_met], self._since[own], self._until[own], self._measurements[own])
+                yield Hits(
+                    places[is_met], self._since[own], self._until[own], self._measurements[own], self._numbers[own]
+                )
 
     def _sets_of(self, devices: Positions) -> tuple[Positions, Positions]:
         """For each pair of a device and one of its sets: the position in `devices`, and the number of the set."""

@@ -3,21 +3,23 @@
 A scan keeps no state between pages. Each page says how far it came, and the next request begins there.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import blank
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, between
 from iotdb_cluster.storage.timeseries.read.edge_rows import with_edge_rows
-from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices, SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices
+from iotdb_cluster.storage.timeseries.read.page_extent import page_extent
 from iotdb_cluster.storage.timeseries.read.page_reader import (
     PageLimits,
     PageReader,
@@ -29,7 +31,6 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
 )
 from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
@@ -51,10 +52,12 @@ class DeviceScanner:
         with self.opened() as pages:
             if pages is None:
                 return empty_page(len(self.scan.devices))
-            parts = self._parts(pages, limits)
-            if self.scan.resume is not None:
-                parts = pages.parts_from(parts, 0, self.scan.resume)
-            return pages.page(_with_known_rows(pages, parts, limits), limits)
+            search = RowSearch(pages, limits, self.scan.first, self.scan.last)
+            if self.scan.limit is not None:
+                return self._first_rows(pages, limits, *search.range_of(self.scan.limit))
+            if self.scan.rows is RowChoice.NEWEST:
+                return self._page_of(pages, _newest_parts(pages, search), limits)
+            return self._first_rows(pages, limits, self.scan.first, self.scan.last)
 
     @contextmanager
     def opened(self) -> Iterator[PageReader | None]:
@@ -71,29 +74,30 @@ class DeviceScanner:
     def _columns(self) -> ScanColumns:
         return ScanColumns(self.scan, self.kinds_of(tuple(self.scan.devices)))
 
-    def _parts(self, pages: PageReader, limits: PageLimits) -> Positions:
-        """The parts with the rows of the scan. A search narrows their times, if only some rows are wanted."""
-        scan = self.scan
-        search = RowSearch(pages, limits, scan.first, scan.last)
-        if scan.limit is not None:
-            return pages.reader.parts(*search.range_of(scan.limit))
-        if scan.rows is not RowChoice.NEWEST:
-            return pages.reader.parts(scan.first, scan.last)
-        has_row, newest = search.newest_times()
-        (places,) = has_row[pages.in_request].nonzero()
-        parts = pages.reader.parts(int(newest[has_row].min(initial=scan.last)), scan.last, places=places)
-        times = newest[pages.in_request[parts[:, DEVICE]]]
-        return between(parts, times, times)
+    def _first_rows(self, pages: PageReader, limits: PageLimits, first: int, last: int) -> DevicePage:
+        if not pages.reader.timeline.is_long(first, last):
+            return self._page_of(pages, pages.reader.parts(first, last), limits)
+        extent = page_extent(pages, limits, first, last)
+        (places,) = (pages.in_request < extent.device_count).nonzero()
+        page = self._page_of(pages, pages.reader.parts(*extent.stretch, places=places), limits)
+        if page.resume is not None or len(page.counts) < extent.device_count:
+            return page
+        resume = extent.stretch.last + 1 if extent.stretch.last < last else None
+        return replace(page, counts=page.counts[: extent.device_count], resume=resume)
+
+    def _page_of(self, pages: PageReader, parts: Positions, limits: PageLimits) -> DevicePage:
+        if self.scan.resume is not None:
+            parts = pages.parts_from(parts, 0, self.scan.resume)
+        return pages.page(_with_known_rows(pages, parts, limits), limits)
 
     def _newest_rows(self, limits: PageLimits) -> DevicePage:
         scan, columns = self.scan, self._columns()
         cells = columns.widths * np.arange(1, len(scan.devices) + 1)
         count = max(1, int(cells.searchsorted(limits.cells, "right")))
-        series = _series_with_rows(scan.devices[:count], columns)
+        series = columns.series(np.arange(count), [[ROW, *keys] for keys in columns.chosen])
         points, rows = LastPoints(series), np.flatnonzero(series.key_of == 0)
         search = LastPointSearch(points, self.open_devices, scan.first, scan.last, self.check, columns.row_rule)
-        search.search_last_parts(np.arange(len(series)))
-        search.search_all_parts(np.flatnonzero(~points.is_found[rows][series.device_of]))
+        search.run(np.arange(len(series)), decided_by=rows[series.device_of])
         has_row, times = points.is_found[rows], points.times[rows]
         is_in_row = points.is_found & has_row[series.device_of] & (points.times == times[series.device_of])
         found: dict[ColumnKey, Column] = {}
@@ -108,6 +112,16 @@ class DeviceScanner:
         return DevicePage(has_row.astype(ENDS), times[has_row], found)
 
 
+def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
+    """The parts with the newest row of each device. Those of silent devices may lie years before the others."""
+    has_row, newest = search.newest_times()
+    (places,) = has_row[pages.in_request].nonzero()
+    stretch = pages.reader.timeline.at_times(np.unique(newest[has_row]).tolist())
+    parts = pages.reader.parts(*stretch, places=places)
+    times = newest[pages.in_request[parts[:, DEVICE]]]
+    return between(parts, times, times)
+
+
 def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
     """Let statistics give single rows, if these fit into a page, and no other columns decide whether they exist."""
     columns = pages.columns
@@ -116,16 +130,3 @@ def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) ->
         return parts
     chosen = columns.of_devices(pages.in_request[parts[:, DEVICE]])
     return with_edge_rows(pages.reader, parts, [*chosen, *columns.tested])
-
-
-def _series_with_rows(devices: Sequence[str], columns: ScanColumns) -> SeriesTable:
-    """The chosen series of the first devices of a scan, and for each one a series of the first key, `ROW`."""
-    every = np.arange(len(devices))
-    keys = [ROW, *columns.of_devices(every)]
-    numbers = {key: number for number, key in enumerate(keys)}
-    kinds, kind_of = np.unique(columns.kind_of[every], return_inverse=True)
-    of_kinds = [[numbers[key] for key in (ROW, *columns.chosen[kind])] for kind in kinds.tolist()]
-    lengths = np.array([len(each) for each in of_kinds])
-    counts = lengths[kind_of]
-    key_of = np.concatenate(of_kinds)[ranges((lengths.cumsum() - lengths)[kind_of], counts)]
-    return SeriesTable(devices, keys, every.repeat(counts), key_of)

@@ -4,7 +4,11 @@ from dataclasses import dataclass
 
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
-from iotdb_cluster.storage.timeseries.read.series_reader import parts_between
+from iotdb_cluster.storage.timeseries.read.pieces import WholePart
+from iotdb_cluster.storage.timeseries.read.series_segments import file_segments, stretches_of
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+
+_EXACT_FILES = 512
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +29,25 @@ class Extent:
 
 
 def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
-    """How much a reader of this series must read between two times, both included."""
-    parts = {(each.reader.file.directory_path, each.part) for _, each, _, _ in parts_between(view, access, first, last)}
+    """How much a reader of this series must read between two times, both included.
+
+    To load the indexes of years would take minutes. So after the first files, one of each kind stands for many.
+    """
+    files: set[str] = set()
+    rows = 0
+    share_of_kinds: dict[int | None, float] = {}
+    stretches = stretches_of(view, first, last)
+    overlapping = {file.name: file for stretch in stretches for file in stretch.files}
+    for number, file in enumerate(overlapping.values()):
+        if number < _EXACT_FILES or number % _EXACT_FILES == 0:
+            share_of_kinds.clear()
+        kind = None if file.facts is None else file.facts.kind
+        if kind not in share_of_kinds:
+            sources = (each.source for each in file_segments(view, access, Stretch(first, last, [file])))
+            parts = {each.part for each in sources if isinstance(each, WholePart)}
+            share_of_kinds[kind] = sum([part.rows for part in parts]) / file.rows
+        if share_of_kinds[kind]:
+            files.add(file.directory_path)
+            rows += round(share_of_kinds[kind] * file.rows)
     in_memory = sum(len(memory.points(first, last)) for memory in view.memory)
-    return Extent(frozenset(path for path, _ in parts), sum(part.rows for _, part in parts), in_memory)
+    return Extent(frozenset(files), rows, in_memory)

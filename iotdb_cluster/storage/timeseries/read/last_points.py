@@ -10,6 +10,7 @@ import numpy as np
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
+from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Values, blank
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -23,38 +24,14 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     FileSource,
 )
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows, visible_columns
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existing_rows, visible_columns
 from iotdb_cluster.types.schema import DataType
 
 OpenDevices = Callable[[Collection[str], int], Sequence[DatabaseReader]]
 """Opens readers for some devices, of which so many series will be read."""
 
 _LAST_VALUE = ("last",)
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class SeriesTable:
-    """Many series, each as the positions of its device and of its column. Devices and keys are distinct."""
-
-    devices: Sequence[str]
-    keys: Sequence[ColumnKey]
-    device_of: Positions
-    key_of: Positions
-
-    def __len__(self) -> int:
-        return len(self.key_of)
-
-    def take(self, positions: Positions) -> "SeriesTable":
-        """The series at some positions, with only their devices and keys."""
-        devices, device_of = np.unique(self.device_of[positions], return_inverse=True)
-        keys, key_of = np.unique(self.key_of[positions], return_inverse=True)
-        names = [self.devices[at] for at in devices.tolist()]
-        return SeriesTable(names, [self.keys[at] for at in keys.tolist()], device_of, key_of)
-
-    def has_type(self, data_type: DataType) -> Mask:
-        """True for each series of a type."""
-        found: Mask = np.array([key[1] is data_type for key in self.keys], np.bool_)[self.key_of]
-        return found
 
 
 class LastPoints:
@@ -94,38 +71,63 @@ class LastPointSearch:
     row_rule: RowRule | None = None
     """Needed if `ROW` is among the keys."""
 
-    def run(self, wanted: Positions) -> None:
-        """Find the last points of the series at these positions."""
-        self.search_last_parts(wanted)
-        self.search_all_parts(wanted[~self.points.is_found[wanted]])
+    def run(self, wanted: Positions, decided_by: Positions | None = None) -> None:
+        """Find the last points of the series at these positions.
 
-    def search_last_parts(self, wanted: Positions) -> None:
-        """Look only at the newest rows of each device. Most series have a value there."""
-        self._search(wanted, DatabaseReader.last_parts)
-
-    def search_all_parts(self, wanted: Positions) -> None:
-        self._search(wanted, DatabaseReader.parts)
-
-    def _search(self, wanted: Positions, choose_parts: Callable[[DatabaseReader, int, int], Positions]) -> None:
+        The search for a series ends once it has a point. `decided_by` may name, for each series of the table, another
+        wanted series of its device whose point ends it. Points before that one may then be missed.
+        """
         if not len(wanted):
             return
         series = self.points.series
         wanted = wanted[np.argsort(series.device_of[wanted], kind="stable")]
-        counts = np.bincount(series.device_of[wanted], minlength=len(series.devices))
-        starts = counts.cumsum() - counts
-        positions = {series.devices[at]: at for at in np.flatnonzero(counts).tolist()}
+        positions = {series.devices[at]: at for at in np.flatnonzero(np.bincount(series.device_of[wanted])).tolist()}
         with ExitStack() as stack:
             readers = [stack.enter_context(closing(each)) for each in self.open_devices(positions, len(wanted))]
             for reader in readers:
                 self._check_types(reader, wanted)
                 in_table = np.array([positions[device] for device in reader.devices])
-                chunks = reader.chunks(choose_parts(reader, self.first, self.last))
-                # With the newest chunks first, most of the older ones cannot have a later point.
-                for chunk in sorted(chunks, key=lambda chunk: int(chunk.parts[:, LAST].max()), reverse=True):
-                    self.check()
-                    devices = in_table[chunk.parts[:, DEVICE]]
-                    own = wanted[ranges(starts[devices], counts[devices])]
-                    self._search_chunk(reader, chunk, own, np.arange(len(devices)).repeat(counts[devices]))
+                self._search_database(reader, in_table, wanted, decided_by)
+
+    def _search_database(
+        self, reader: DatabaseReader, in_table: Positions, wanted: Positions, decided_by: Positions | None
+    ) -> None:
+        """`in_table` has the position in the table of each device of the reader. `wanted` is sorted by device."""
+        points, series = self.points, self.points.series
+        is_here = np.zeros(len(series.devices), np.bool_)
+        is_here[in_table] = True
+        lacking = wanted[is_here[series.device_of[wanted]]]
+
+        def still_wanted() -> SeriesTable:
+            return series.take(lacking)
+
+        for stretch in reader.walk(self.first, self.last, still_wanted, newest_first=True):
+            # Most series have a value in the newest rows of their device.
+            for choose_parts in (reader.last_parts, reader.parts):
+                self._search_stretch(reader, in_table, stretch, lacking, choose_parts)
+                lacking = lacking[~points.is_found[lacking if decided_by is None else decided_by[lacking]]]
+                if not len(lacking):
+                    return
+
+    def _search_stretch(
+        self,
+        reader: DatabaseReader,
+        in_table: Positions,
+        stretch: Stretch,
+        wanted: Positions,
+        choose_parts: Callable[..., Positions],
+    ) -> None:
+        self.check()
+        series = self.points.series
+        counts = np.bincount(series.device_of[wanted], minlength=len(series.devices))
+        starts = counts.cumsum() - counts
+        chunks = reader.chunks(choose_parts(*stretch, places=np.flatnonzero(counts[in_table])))
+        # With the newest chunks first, most of the older ones cannot have a later point.
+        for chunk in sorted(chunks, key=lambda chunk: int(chunk.parts[:, LAST].max()), reverse=True):
+            self.check()
+            devices = in_table[chunk.parts[:, DEVICE]]
+            own = wanted[ranges(starts[devices], counts[devices])]
+            self._search_chunk(reader, chunk, own, np.arange(len(devices)).repeat(counts[devices]))
 
     def _check_types(self, reader: DatabaseReader, wanted: Positions) -> None:
         series = self.points.series

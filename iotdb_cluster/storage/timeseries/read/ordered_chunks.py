@@ -3,7 +3,7 @@
 Most devices write in order, so their parts follow each other. Their rows can then be used as they were decoded.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import numpy as np
 
@@ -11,8 +11,9 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, SOURCE, WHOLE
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NO_PARTS, SOURCE, WHOLE
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
 from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns
 from iotdb_cluster.types.precision import GREATEST_TIME
 
@@ -20,18 +21,33 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 class OrderedChunks:
     """The rows from `first` to `last`. Devices are given by their positions in the reader."""
 
-    def __init__(self, reader: DatabaseReader, first: int, last: int) -> None:
+    def __init__(self, reader: DatabaseReader, first: int, last: int, check: Callable[[], None]) -> None:
         self._reader = reader
-        parts = _by_start_of_source(reader.parts(first, last))
-        device, begins, ends = parts[np.argsort(parts[:, DEVICE], kind="stable")][:, (DEVICE, FIRST, LAST)].T
-        self.unordered: Positions = np.unique(device[1:][(device[1:] == device[:-1]) & (begins[1:] <= ends[:-1])])
+        self._stretches = list(reader.walk(first, last, reader.rows_of))
+        is_unordered = np.zeros(len(reader.devices), np.bool_)
+        self._first_parts = NO_PARTS
+        """The table of the first stretch. It is made last, so that `pages` can begin with it."""
+        for stretch in reversed(self._stretches):
+            check()
+            parts = self._first_parts = self._parts_of(stretch)
+            device, begins, ends = parts[np.argsort(parts[:, DEVICE], kind="stable")][:, (DEVICE, FIRST, LAST)].T
+            is_unordered[device[1:][(device[1:] == device[:-1]) & (begins[1:] <= ends[:-1])]] = True
+        self._is_unordered = is_unordered
+        self.unordered: Positions = np.flatnonzero(is_unordered)
         """The devices whose parts do not follow each other. The pages leave them out."""
-        self._parts = parts[~np.isin(parts[:, DEVICE], self.unordered)]
 
     def pages(self, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
-        """Some devices, and their next rows. A row may lack a value in all of these columns."""
-        keep = self._reader.fits_cache(self._parts, len(keys))
-        for chunk in self._reader.chunks(self._parts):
+        """Some devices, and their next rows. A row may lack a value in all of these columns. Call it only once."""
+        for number, stretch in enumerate(self._stretches):
+            parts = self._parts_of(stretch) if number else self._first_parts
+            yield from self._pages_of(parts[~self._is_unordered[parts[:, DEVICE]]], keys)
+
+    def _parts_of(self, stretch: Stretch) -> Positions:
+        return _by_start_of_source(self._reader.parts(*stretch))
+
+    def _pages_of(self, table: Positions, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
+        keep = len(self._stretches) == 1 and self._reader.fits_cache(table, len(keys))
+        for chunk in self._reader.chunks(table):
             parts = chunk.parts
             begins, ends = parts[:, BEGIN], parts[:, END]
             if not parts[:, WHOLE].all():

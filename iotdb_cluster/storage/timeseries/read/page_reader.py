@@ -71,7 +71,7 @@ class PageReader:
     def __init__(
         self, scan: DeviceScan, reader: DatabaseReader, columns: ScanColumns, check: Callable[[], None]
     ) -> None:
-        self._scan = scan
+        self.scan = scan
         self.reader = reader
         self.columns = columns
         self.check = check
@@ -110,7 +110,7 @@ class PageReader:
         columns: dict[ColumnKey, Column] = {}
         if len(parts):
             devices, times, columns, end = self._merged_rows(parts, end, limits)
-        read, resume = len(self._scan.devices), None
+        read, resume = len(self.scan.devices), None
         if end is not None:
             # With a condition, a device may have begun although none of its parts is in the page.
             has_begun = row_filter is not None or bool((self.in_request[parts[:, DEVICE]] == end.device).any())
@@ -210,7 +210,7 @@ class PageReader:
                 builder.put(key, target, chosen.values)
             else:
                 builder.put(key, targets[chosen.valid], chosen.values[chosen.valid])
-        if self._scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
+        if self.scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else targets[exists[source]]] = True
 

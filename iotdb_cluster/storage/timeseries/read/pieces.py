@@ -14,7 +14,6 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.format import Part
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 
@@ -111,7 +110,7 @@ def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: Da
     """Spans outside of which no point of these segments matches a filter, according to their statistics."""
     known = [each.whole.bounds() if each.whole and data_type is not DataType.TEXT else None for each in segments]
     if not any(known):
-        return [(LEAST_TIME, GREATEST_TIME)]
+        return [(each.first, each.last) for each in segments]
     least, greatest = map(np.concatenate, zip(*filter(None, known), strict=True))
     matches = iter(may_match(condition, least, greatest, data_type).tolist())
     return [

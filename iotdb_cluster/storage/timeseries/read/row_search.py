@@ -6,6 +6,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -37,18 +38,19 @@ class RowSearch:
         self._last = last
 
     def range_of(self, limit: RowLimit) -> tuple[int, int]:
-        """The first and the last time of the rows that a limit needs."""
+        """The first and the last time of the rows that a limit needs. Without any rows, the range is empty."""
         if limit.count > SCAN_MAX_LIMIT:
             return self._first, self._last
         ranking = _Ranking(limit)
-        for span in self._reader.spans(self._first, self._last, newest_first=limit.is_newest):
+        for span in self._reader.spans(self._first, self._last, self._reader.rows_of, newest_first=limit.is_newest):
+            self._pages.check()
             parts = self._reader.parts(*span)
             ranking.expect(self._certain(parts)[:, LAST if limit.is_newest else FIRST])
             for _, times in self._rows(parts, limit, ranking.better_parts):
                 ranking.add(times)
             if ranking.border is not None:
                 return (ranking.border, self._last) if limit.is_newest else (self._first, ranking.border)
-        return self._first, self._last
+        return ranking.range_of_all()
 
     def newest_times(self) -> tuple[Mask, Times]:
         """For each device of the request: whether it has a row, and the time of its newest one."""
@@ -66,15 +68,22 @@ class RowSearch:
             devices = devices[is_later]
             return between(parts[is_later], newest[devices] + has_row[devices], GREATEST_TIME)
 
-        for span in self._reader.spans(self._first, self._last, newest_first=True):
-            (lacking,) = (~has_row[in_request]).nonzero()
-            if not len(lacking):
-                break
+        reader = self._reader
+        lacking = np.arange(len(in_request))
+
+        def still_wanted() -> SeriesTable:
+            return reader.rows_of(lacking)
+
+        for span in reader.spans(self._first, self._last, still_wanted, newest_first=True):
+            self._pages.check()
             parts = self._reader.parts(*span, places=lacking)
             certain = self._certain(parts)
             note(in_request[certain[:, DEVICE]], certain[:, LAST])
             for devices, times in self._rows(parts, _ONE_NEWEST, later_parts):
                 note(devices, times)
+            (lacking,) = (~has_row[in_request]).nonzero()
+            if not len(lacking):
+                break
         return has_row, newest
 
     def _certain(self, parts: Positions) -> Positions:
@@ -143,6 +152,11 @@ class _Ranking:
     def border(self) -> int | None:
         """None while there are too few rows."""
         return None if self._floor is None else self._floor ^ self._flip
+
+    def range_of_all(self) -> tuple[int, int]:
+        """The first and the last time of all rows, as long as they are too few."""
+        times = self._best ^ self._flip
+        return int(times.min(initial=GREATEST_TIME)), int(times.max(initial=LEAST_TIME))
 
     def expect(self, times: Times) -> None:
         """Note that there are rows at these times. `add` may still get them."""

@@ -1,11 +1,14 @@
 """Binds a scan to the schema, once for each kind of device."""
 
+from collections.abc import Sequence
 from functools import cached_property
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
@@ -25,14 +28,17 @@ class ScanColumns:
     """The columns that a scan returns and tests. `schema` has the devices in the order of the scan."""
 
     def __init__(self, scan: DeviceScan, schema: DeviceKinds) -> None:
+        self._devices = scan.devices
         self.kind_of = schema.kind_of
         self.chosen: list[list[ColumnKey]] = []
         """For each kind, the columns that the scan returns."""
+        self.readable: list[list[ColumnKey]] = []
         readable: set[ColumnKey] = set()
         for kind in schema.kinds:
             keys = [(name, each.data_type) for name, each in kind.items()]
             keys = [key for key in keys if scan.readable is None or key[0] in scan.readable]
             readable.update(keys)
+            self.readable.append(keys)
             self.chosen.append([key for key in keys if scan.measurements is None or key[0] in scan.measurements])
         self.row_rule = RowRule(sorted(readable), are_all=scan.readable is None)
         self.filter = RowFilter(scan.condition, self.row_rule.keys) if scan.condition else None
@@ -49,6 +55,19 @@ class ScanColumns:
             added[device] = sum(cells_of(data_type) for _, data_type in new)
             known |= new
         return 1 + added.cumsum()
+
+    def series(self, devices: Positions, of_kinds: Sequence[Sequence[ColumnKey]]) -> SeriesTable:
+        """The series of the devices at some positions, given the columns of each kind. The keys are sorted."""
+        kinds, kind_of = np.unique(self.kind_of[devices], return_inverse=True)
+        present = [of_kinds[kind] for kind in kinds.tolist()]
+        keys = sorted({key for own in present for key in own})
+        numbers = {key: number for number, key in enumerate(keys)}
+        listed = np.array([numbers[key] for own in present for key in own], np.int64)
+        lengths = np.array(list(map(len, present)), np.int64)
+        counts = lengths[kind_of]
+        key_of = listed[ranges((lengths.cumsum() - lengths)[kind_of], counts)]
+        names = [self._devices[at] for at in devices.tolist()]
+        return SeriesTable(names, keys, np.arange(len(devices)).repeat(counts), key_of)
 
     def of_devices(self, devices: Positions) -> list[ColumnKey]:
         """The chosen columns of the devices at some positions, sorted."""

@@ -7,12 +7,9 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.read.chunks import Chunk
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.types.schema import DataType
-
-ROW: ColumnKey = ("", DataType.BOOLEAN)
-"""Stands for a column that has a value in each row that exists. No measurement has this name."""
 
 
 @dataclass(frozen=True, slots=True)

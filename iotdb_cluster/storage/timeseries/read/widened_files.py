@@ -1,6 +1,6 @@
 """Shows the narrow columns of a data file in the types to which their series were widened since."""
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from operator import itemgetter
 
@@ -68,8 +68,8 @@ class _DevicesOfFile(FileSource):
     def __init__(
         self, access: FileAccess, file: DataFile, index: FileIndex, devices: frozenset[str], keys: WideKeys
     ) -> None:
-        super().__init__(access, file, index)
-        self._reader = WideningReader(access, file, index, keys)
+        super().__init__(access, file)
+        self._opened = WideningReader(access, file, index, keys)
         self._devices = devices
         self._keys = keys
 
@@ -84,18 +84,22 @@ class _DevicesOfFile(FileSource):
         return super().key_of(chunk), self._keys
 
 
-def file_sources(view: DatabaseView, access: FileAccess) -> Iterator[FileSource]:
-    """The files of a view, oldest first. A file is several sources if its devices need different conversions."""
-    # Most files of a database share the object of their columns.
-    by_columns: dict[int, dict[WideKeys, frozenset[str]]] = {}
-    for file in view.files.between():
+def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAccess) -> Iterator[FileSource]:
+    """The sources for some files of a view. A file is several sources if its devices need different conversions."""
+    if not view.widened:
+        yield from (FileSource(access, file) for file in files)
+        return
+    columns = None
+    classes: dict[WideKeys, frozenset[str]] = {}
+    for file in files:
         index = access.index_of(file)
-        if view.widened and id(index.columns) not in by_columns:
-            by_columns[id(index.columns)] = _classes_of(view, index)
-        if classes := by_columns.get(id(index.columns)):
+        if index.columns is not columns:  # Most files of a database share this object.
+            columns = index.columns
+            classes = _classes_of(view, index)
+        if classes:
             yield from (_DevicesOfFile(access, file, index, devices, keys) for keys, devices in classes.items())
         else:
-            yield FileSource(access, file, index)
+            yield FileSource(access, file)
 
 
 def _classes_of(view: DatabaseView, index: FileIndex) -> dict[WideKeys, frozenset[str]]:

@@ -1,0 +1,66 @@
+"""Writes the summaries of this node's stores in the background (docs/internals/storage.md, "Summaries")."""
+
+from contextlib import suppress
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.pending import Pending, pause
+from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
+
+IDLE_MS = 10_000
+
+TIME_SHARE = 10
+"""Summaries are computed for one part in so many of the time, at most."""
+
+
+class _Stopped(Exception):
+    """The node stops, or has given up the replica."""
+
+
+class SummaryKeeper:
+    """`run` is driven by a thread of its own. No result of a query depends on how far it has come."""
+
+    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, end: Pending[None]) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._end = end
+
+    async def run(self) -> None:
+        """Let the groups take turns, one summary each. Returns soon after `end`."""
+        clock = self._context.clock
+        has_worked = False
+        while not self._end.done:
+            if not has_worked:
+                await pause(Deadline.after(clock, IDLE_MS), self._end)
+            has_worked = False
+            for member in self._groups if self._may_write else ():
+                begun_at_ms = clock.now_ms()
+                if self._write_next(member):
+                    has_worked = True
+                    spent_ms = max(1, clock.now_ms() - begun_at_ms)
+                    await pause(Deadline.after(clock, (TIME_SHARE - 1) * spent_ms), self._end)
+
+    @property
+    def _may_write(self) -> bool:
+        """An earlier release would not start with their directory."""
+        return self._cluster.member is not None and supports(self._cluster.state.format, Feature.SUMMARIES)
+
+    def _write_next(self, member: DataGroupMember) -> bool:
+        def check() -> None:
+            if self._end.done or member.store.summaries.is_closed:
+                raise _Stopped
+
+        with suppress(_Stopped):
+            check()
+            return write_next_summary(member.store, self._has_room_for, check)
+        return False
+
+    def _has_room_for(self, size: int) -> bool:
+        """A summary only saves time, so it takes nothing of the reserve."""
+        return self._context.disk.free_bytes() - size >= self._context.settings.disk_reserve_mb * MIB

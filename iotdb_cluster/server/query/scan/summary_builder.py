@@ -1,0 +1,153 @@
+"""Computes summaries, by the same aggregation as a query with windows of an hour.
+
+So it decodes only the points for which the files have no statistics, and it counts a replaced point once.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import compress
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.windows import Grid, Windows
+from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable
+from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
+from iotdb_cluster.storage.columns.series_table import ROW
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
+from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read.database import DatabaseView
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryContent, as_integers
+from iotdb_cluster.storage.timeseries.summaries.planning import hour_length, times_in, with_hours
+from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
+from iotdb_cluster.types.devices import PartialFunction
+from iotdb_cluster.types.schema import DataType
+
+_TIMES = (PartialFunction.MIN_TIME, PartialFunction.MAX_TIME)
+_FUNCTIONS = {name: function for function, name in PARTIAL_NAMES.items() if name in HOUR_PARTIALS}
+
+
+def build_summary(
+    database: str, files: FileSet, access: FileAccess, span: Span, check: Callable[[], None]
+) -> SummaryContent:
+    """Summarize a span, or its beginning if only that fits with its hours. `check` may stop the work.
+
+    The caller has pinned the files. Raise `FileDamaged` if one of them is damaged.
+    """
+    settings = files.settings
+
+    def series_in(own: Span) -> StoredSeries:
+        return _stored_series((access.index_of(file) for file in files.between(*own)), check)
+
+    series = series_in(span)
+    shortened = with_hours(files, span, len(series))
+    if shortened is not None and shortened != span:
+        span = shortened
+        series = series_in(span)
+    hour = hour_length(settings)
+    min_time, max_time = times_in(files, span)
+    grid = Grid(1) if shortened is None else Grid.of(Windows(min_time - min_time % hour, max_time, hour, hour))
+    tables = {
+        series.keys[key]: _ColumnTable(series, series.keys[key], numbers, grid.count)
+        for key, numbers in equal_numbers(series.key_positions(np.arange(len(series))))
+    }
+    reader = DatabaseReader(DatabaseView(database, tuple(series.devices), files, (), ()), access)
+    counts_rows = _fill(reader, tables, span, grid, check)
+    hours = None if shortened is None else _by_series([table.hours() for table in tables.values()])
+    if hours is not None and int(hours.counts.sum()) < settings.summary_hour_points * len(hours.counts):
+        hours = None
+    totals = _by_series([table.totals() for table in tables.values()])
+    sources = list(map(SourceFile.of, files.between(*span)))
+    return SummaryContent(*span, sources, series, totals, hour, hours, counts_rows)
+
+
+def _fill(
+    reader: DatabaseReader,
+    tables: Mapping[ColumnKey, "_ColumnTable"],
+    span: Span,
+    grid: Grid,
+    check: Callable[[], None],
+) -> bool:
+    """Add the points of a span to the tables. False if several files may have cells of the same row."""
+    counts_rows = True
+    for stretch in reader.walk(*span):
+        parts = reader.parts(*stretch)
+        counts_rows &= not reader.may_share_rows(parts).any()
+        for file, own in reader.files(parts):
+            index = file.reader.index
+            keys = [ROW, *zip(index.columns, index.types, strict=True)]
+            own_tables = [tables[key] for key in keys if key in tables]
+            PartAggregator(reader, own, len(own_tables), check).fill(own_tables, grid)
+    return counts_rows
+
+
+def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> StoredSeries:
+    """The series with a value in some files."""
+    devices_of: dict[ColumnKey, set[str]] = {}
+    seen: set[tuple[tuple[ColumnKey, ...], tuple[str, ...]]] = set()
+    for index in indexes:
+        check()
+        keys = list(zip(index.columns, index.types, strict=True))
+        device_of_part = np.arange(len(index.devices)).repeat(np.diff(index.part_starts[:]))
+        for fill, parts in equal_numbers(index.parts.fill[:]):
+            filled = (ROW, *compress(keys, map(Fill.NONE.__ne__, index.fills[fill])))
+            devices = tuple(map(index.devices.__getitem__, sorted(set(device_of_part[parts].tolist()))))
+            if (filled, devices) not in seen:  # Most files of a plant have the same.
+                seen.add((filled, devices))
+                for key in filled:
+                    devices_of.setdefault(key, set()).update(devices)
+    positions = {device: at for at, device in enumerate(sorted(devices_of[ROW]))}
+    keys = sorted(devices_of)
+    codes = [positions[device] * len(keys) + at for at, key in enumerate(keys) for device in devices_of[key]]
+    return StoredSeries(tuple(positions), tuple(keys), np.sort(np.array(codes, np.int64)))
+
+
+class _ColumnTable:
+    """A `RunTable` with the hours and the totals of one column. Only the devices that have the column take memory."""
+
+    def __init__(self, series: StoredSeries, key: ColumnKey, numbers: Positions, hour_count: int) -> None:
+        self.key = key
+        self.needs_times = True
+        self._numbers = numbers
+        self._devices = series.device_positions(numbers)
+        self._hour_count = hour_count
+        has_values = key != ROW and key[1] is not DataType.TEXT
+        functions = [*_TIMES, *_FUNCTIONS.values()] if has_values else _TIMES
+        places = np.arange(len(numbers))
+        self._hours = GroupTable(key, functions, Bins(places, len(numbers), hour_count))
+        self._totals = GroupTable(key, functions, Bins(places, len(numbers), 1))
+        self.partials = self._hours.partials
+
+    def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
+        self._hours.add(self._devices.searchsorted(devices), windows, found)
+
+    def hours(self) -> RunStatistics:
+        found = self._runs_of(self._hours)
+        return self._stored(found._replace(runs=found.runs // self._hour_count))
+
+    def totals(self) -> RunStatistics:
+        """Call it only once."""
+        found = self._runs_of(self._hours)
+        self._totals.add(found.runs // self._hour_count, np.zeros(len(found.runs), np.int64), found)
+        return self._stored(self._runs_of(self._totals))
+
+    def _runs_of(self, table: GroupTable) -> RunStatistics:
+        (bins,) = table.count.nonzero()
+        first, last = (table.column(function, bins).values for function in _TIMES)
+        partials = {name: table.column(_FUNCTIONS[name], bins).values for name in self.partials}
+        return RunStatistics(bins, table.count[bins], first, last, partials)
+
+    def _stored(self, found: RunStatistics) -> RunStatistics:
+        """Runs as a summary has them, given the position of each one's series in this column."""
+        zeros = np.zeros(len(found.runs), np.int64)
+        partials = {name: as_integers(found.partials.get(name, zeros)) for name in HOUR_PARTIALS}
+        return found._replace(runs=self._numbers[found.runs], partials=partials)
+
+
+def _by_series(of_columns: Sequence[RunStatistics]) -> RunStatistics:
+    found = joined_runs(of_columns)
+    return found.where(np.argsort(found.runs, kind="stable"))

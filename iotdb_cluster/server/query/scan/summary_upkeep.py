@@ -1,0 +1,51 @@
+"""Brings the summaries of a store up to date, one at a time."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import structlog
+
+from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.server.query.scan.summary_builder import build_summary
+from iotdb_cluster.storage.timeseries.store_reads import StoreReads
+from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
+from iotdb_cluster.storage.timeseries.summaries.planning import next_span
+
+log = structlog.get_logger()
+
+
+def write_next_summary(
+    store: StoreReads,
+    has_room_for: Callable[[int], bool] = lambda size: True,
+    check: Callable[[], None] = lambda: None,
+) -> bool:
+    """Compute one summary that is missing or outdated. False if there was none to compute.
+
+    It needs no job of the store, so flushes and compactions go on meanwhile. `check` may stop it by an exception.
+    """
+    databases = store.databases()
+    store.summaries.keep_only(databases)
+    return any(_write_next(store, database, has_room_for, check) for database in databases)
+
+
+def _write_next(
+    store: StoreReads, database: str, has_room_for: Callable[[int], bool], check: Callable[[], None]
+) -> bool:
+    summaries = store.summaries
+    summaries.remove_unusable(database)
+    with store.pinned_files(database) as (files, access):
+        coverage = summaries.coverage(database, files)
+        span = next_span(files, coverage, access.opened.damaged_paths) if has_room_for(0) else None
+        if span is None:
+            # Nothing replaces them for now, and they may have the values of points that the files no longer have.
+            for summary in filter(coverage.outdated.__contains__, coverage.summaries):
+                summaries.remove(database, summary)
+            return False
+        # The store has noted the damage for its repair, and the next plan leaves that file out.
+        with suppress(FileDamaged):
+            content = build_summary(database, files, access, span, check)
+            data = encode_summary(content)
+            if has_room_for(len(data)):
+                summaries.add(database, data)
+                log.info("summary_written", database=database, up_to=content.last, files=len(content.sources))
+    return True

@@ -1,0 +1,76 @@
+"""Finds how much of a long range one page of rows can reach, so that the page need not look at all files at once."""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FileSource
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.types.devices import RowChoice
+
+TESTED_PAGES = 16
+"""With a condition, a page may test so many times its own cells."""
+
+INDEXES_MAX_BYTES = 32 << 20
+"""A page holds the indexes of its files. It ends where they reach this size, even if it has few rows."""
+
+
+class PageExtent(NamedTuple):
+    """The first devices of a request, and the files with their rows. Only a single device ends before the range."""
+
+    device_count: int
+    stretch: Stretch
+
+
+def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) -> PageExtent:
+    """Walk through a range, and drop the last devices whenever the rows so far exceed the page.
+
+    A page has the devices in the order of the request, each with all its times. So once the first device alone fills
+    the page, no later file matters.
+    """
+    scan, reader, columns = pages.scan, pages.reader, pages.columns
+    most_cells = limits.cells * (1 if columns.filter is None else TESTED_PAGES)
+    count = len(scan.devices)
+    if scan.resume is not None:
+        count = 1
+        first = max(first, scan.resume)
+    rows = np.zeros(len(scan.devices), np.int64)
+    files: dict[str, _NeededFile] = {}
+
+    def wanted() -> SeriesTable:
+        if scan.rows is RowChoice.WITH_VALUES:
+            return columns.series(np.arange(count), columns.chosen)
+        return reader.rows_of(np.flatnonzero(pages.in_request < count))
+
+    index_bytes = 0
+    for stretch in reader.walk(first, last, wanted):
+        pages.check()
+        for source, parts in reader.stored_parts(stretch, np.flatnonzero(pages.in_request < count)):
+            devices = pages.in_request[parts[:, DEVICE]]
+            np.add.at(rows, devices, parts[:, END] - parts[:, BEGIN])
+            if isinstance(source, FileSource):
+                needed = _NeededFile(source.file, int(devices.min()), source.reader.index.memory_bytes)
+                known = files.setdefault(source.file.name, needed)
+                files[source.file.name] = known._replace(first_device=min(known.first_device, needed.first_device))
+                index_bytes += needed.index_bytes if known is needed else 0
+        fitting = int((rows[:count].cumsum() * columns.widths[:count]).searchsorted(most_cells, "right"))
+        if index_bytes > INDEXES_MAX_BYTES:
+            fitting = min(fitting, count // 2)
+        if max(1, fitting) < count:
+            count = max(1, fitting)
+            files = {name: each for name, each in files.items() if each.first_device < count}
+            index_bytes = sum([each.index_bytes for each in files.values()])
+        if not fitting:
+            last = stretch.last
+            break
+    return PageExtent(count, Stretch.of(first, last, [each.file for each in files.values()]))
+
+
+class _NeededFile(NamedTuple):
+    file: DataFile
+    first_device: int
+    """The least position in the request of a device with rows in the file."""
+    index_bytes: int

@@ -1,0 +1,226 @@
+"""Reads the summaries of a view, and tells at which times they are not the whole truth.
+
+A summary describes the points of its files. It knows nothing of deletions, of points in memory, or of widenings.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers
+from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
+from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS
+from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits
+from iotdb_cluster.storage.timeseries.read.page_reader import PageReader
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.summaries.format import as_integers
+from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
+from iotdb_cluster.storage.timeseries.summaries.summary import Summary
+from iotdb_cluster.types.schema import DataType
+
+
+@dataclass(frozen=True, slots=True)
+class _Matches:
+    """The stored series that have the points of wanted ones."""
+
+    numbers: Positions
+    wanted: Positions
+    """For each, its position among the wanted series."""
+    needs_doubles: Mask
+    """For each, true if it has integers, and its series was widened to DOUBLE since."""
+    has_twins: bool
+    """True if a series is stored in two types. Its points may then replace each other."""
+
+
+class _WantedSeries:
+    """Series whose devices are those of the reader, by position."""
+
+    def __init__(self, pages: PageReader, table: SeriesTable, places: Positions) -> None:
+        self.table = table
+        self.devices: Positions = places[table.device_of]
+        self._widened = pages.reader.widened
+        self._last_matches: tuple[bytes, _Matches] | None = None
+        """Consecutive summaries mostly have the same series."""
+
+    def matches_in(self, summary: Summary) -> _Matches:
+        if self._last_matches is None or self._last_matches[0] != summary.index.series_digest:
+            self._last_matches = summary.index.series_digest, self._matches(summary.series())
+        return self._last_matches[1]
+
+    def _matches(self, stored: StoredSeries) -> _Matches:
+        table = self.table
+        wanted, numbers = stored.namesakes(table)
+        stored_keys = stored.key_positions(numbers)
+        stored_types = np.array([data_type for _, data_type in stored.keys], np.int64)[stored_keys]
+        types = np.array([data_type for _, data_type in table.keys], np.int64)[table.key_of[wanted]]
+        # A namesake of another type belongs to a deleted series, unless this one was widened from that type.
+        is_own = stored_types == types
+        for at in np.flatnonzero(~is_own).tolist() if self._widened else ():
+            device = table.devices[table.device_of[wanted[at]]]
+            is_own[at] = self._widened.present_key(device, stored.keys[stored_keys[at]])[1] == types[at]
+        needs_doubles = (types == DataType.DOUBLE) & ~np.isin(stored_types, list(DECIMALS))
+        wanted = wanted[is_own]
+        return _Matches(numbers[is_own], wanted, needs_doubles[is_own], bool((wanted[1:] == wanted[:-1]).any()))
+
+    def named(self, measurement: str) -> Mask:
+        found: Mask = np.array([name == measurement for name, _ in self.table.keys], np.bool_)[self.table.key_of]
+        return found
+
+
+class SummaryRuns(NamedTuple):
+    """Runs of any columns, with the position of the device of each. `found.runs` has the position of its key."""
+
+    keys: Sequence[ColumnKey]
+    devices: Positions
+    found: RunStatistics
+    make_rows: bool
+    """True if the runs of all columns together stand for the rows. Their counts then say nothing about the rows."""
+
+
+@dataclass(frozen=True, slots=True)
+class VisibleSummary:
+    """A summary as one reader sees it. Outside of the `unknown` spans, its runs have exactly the visible points."""
+
+    summary: Summary
+    unknown: list[Span]
+    _series: _WantedSeries
+    _matches: _Matches
+    _is_deleted: Mask
+    """True for the wanted series whose points here are all deleted."""
+    _make_rows: bool
+
+    def runs(self, names: Collection[str], *, by_hour: bool) -> SummaryRuns:
+        """The partial aggregates are integers, as in `SummaryContent`, for the present type of each series."""
+        matches, table = self._matches, self._series.table
+        (kept,) = (~self._is_deleted[matches.wanted]).nonzero()
+        found = self.summary.runs(matches.numbers[kept], names, by_hour=by_hour)
+        match_of = np.empty(self.summary.index.series_count, np.int64)
+        match_of[matches.numbers[kept]] = kept
+        own = match_of[found.runs]
+        if matches.needs_doubles.any():
+            is_converted = matches.needs_doubles[own]
+            for name, values in found.partials.items():
+                if name != "sum":
+                    values[is_converted] = as_integers(values[is_converted].astype(np.float64))
+        wanted = matches.wanted[own]
+        found = found._replace(runs=table.key_of[wanted])
+        return SummaryRuns(table.keys, self._series.devices[wanted], found, self._make_rows)
+
+
+class SummaryReader:
+    """Reads the chosen series and the rows of the devices at some `places` of a reader, from `first` to `last`.
+
+    Each method may raise `SummaryUnusable`.
+    """
+
+    def __init__(self, pages: PageReader, places: Positions, first: int, last: int, *, counts_rows: bool) -> None:
+        self._pages = pages
+        self._reader = pages.reader
+        self._places = places
+        self.first, self.last = first, last
+        self._counts_rows = counts_rows
+        self._coverage = pages.reader.timeline.coverage()
+        self.summaries = self._coverage.between(first, last)
+
+    def visible(self, summary: Summary) -> VisibleSummary | None:
+        """One of `summaries`, or None if it can answer for no time."""
+        self._pages.check()
+        index = summary.index
+        deletions = _Deletions(self._pages, self._places, summary)
+        # A row exists as long as one readable series has a value in it.
+        make_rows = deletions.has_single_series or not self._pages.columns.row_rule.are_all
+        if self._counts_rows and (make_rows or not index.counts_rows):
+            return None
+        series = self._readable if make_rows else self._chosen_with_rows
+        matches = series.matches_in(summary)
+        if matches.has_twins:
+            return None
+        is_deleted, unknown = deletions.effects_on(series)
+        unknown += self._coverage.outdated.get(summary, ())
+        unknown += self._hours_in_memory(index.first, index.last, index.hour_length)
+        return VisibleSummary(summary, unknown, series, matches, is_deleted, make_rows)
+
+    def walk(self, first: int, last: int) -> Iterator[Stretch]:
+        """The stretches of data files for times at which no summary answers."""
+        return self._reader.walk(first, last, partial(self._reader.rows_of, self._places))
+
+    @property
+    def stretch_files(self) -> int:
+        return self._reader.timeline.files.settings.stretch_files
+
+    def _hours_in_memory(self, first: int, last: int, length: int) -> list[Span]:
+        times = self._times_in_memory
+        times = times[times.searchsorted(first) : times.searchsorted(last, "right")]
+        if not len(times):
+            return []
+        hours = times // length
+        (ends,) = np.append(hours[1:] != hours[:-1], True).nonzero()
+        return list(zip(times[np.append(0, ends[:-1] + 1)].tolist(), times[ends].tolist(), strict=True))
+
+    @cached_property
+    def _times_in_memory(self) -> Times:
+        return self._reader.times_in_memory(self.summaries[0].index.first, self.summaries[-1].index.last)
+
+    @cached_property
+    def _chosen_with_rows(self) -> _WantedSeries:
+        return self._wanted([[ROW, *keys] for keys in self._pages.columns.chosen])
+
+    @cached_property
+    def _readable(self) -> _WantedSeries:
+        return self._wanted(self._pages.columns.readable)
+
+    def _wanted(self, of_kinds: list[list[ColumnKey]]) -> _WantedSeries:
+        table = self._pages.columns.series(self._pages.in_request[self._places], of_kinds)
+        return _WantedSeries(self._pages, table, self._places)
+
+
+class _Deletions:
+    """The deletions that may hide points of some devices in the files of a summary."""
+
+    def __init__(self, pages: PageReader, places: Positions, summary: Summary) -> None:
+        reader, index = pages.reader, summary.index
+        self._reader = reader
+        self._places = places
+        self._times = index.min_time, index.max_time
+        self._hits: list[Hits] = []
+        self._last_clean = 0
+        if not reader.lookup.has_any_between(*self._times):
+            return
+        cleans = [file.clean for file in reader.timeline.files.between(*self._times)]
+        parts = np.zeros((len(places), NO_PARTS.shape[1]), np.int64)
+        parts[:, DEVICE] = places
+        parts[:, FIRST], parts[:, LAST] = self._times
+        self._hits = list(reader.lookup.hits_after(min(cleans, default=0), *self._times, parts))
+        self._last_clean = max(cleans, default=0)
+
+    @property
+    def has_single_series(self) -> bool:
+        return any((hits.measurements != ALL_MEASUREMENTS).any() for hits in self._hits)
+
+    def effects_on(self, series: _WantedSeries) -> tuple[Mask, list[Span]]:
+        """True for the series that have lost all their points here, and the spans in which others may have lost some.
+
+        A file that has applied a deletion may have newer points at its times. So only a deletion that no file has
+        applied removes a series for certain.
+        """
+        is_deleted = np.zeros(len(series.table), np.bool_)
+        spans: set[Span] = set()
+        for hits in self._hits:
+            devices = self._places[hits.places]
+            is_whole = (hits.since <= self._times[0]) & (hits.until >= self._times[1])
+            is_whole &= hits.numbers > self._last_clean
+            for number, own in equal_numbers(hits.measurements):
+                is_named = np.ones(len(series.table), np.bool_)
+                if number != ALL_MEASUREMENTS:
+                    is_named = series.named(self._reader.lookup.measurements[number])
+                is_deleted |= is_named & np.isin(series.devices, devices[own[is_whole[own]]])
+                partly = own[~is_whole[own] & np.isin(devices[own], series.devices[is_named])]
+                spans.update(zip(hits.since[partly].tolist(), hits.until[partly].tolist(), strict=True))
+        return is_deleted, sorted(spans)

@@ -1,0 +1,142 @@
+"""Divides a range of times into stretches of few files, so that no reader holds the indexes of all files."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.summaries.coverage import NO_COVERAGE, Coverage
+from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
+from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+
+class Stretch(NamedTuple):
+    """The times from `first` to `last`, and the files that may have wanted points then, oldest version first."""
+
+    first: int
+    last: int
+    files: Sequence[DataFile]
+
+    @classmethod
+    def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "Stretch":
+        """A stretch with distinct files in any order."""
+        return cls(first, last, sorted(files, key=attrgetter("version", "name")))
+
+    def narrowed(self, first: int, last: int) -> "Stretch":
+        return Stretch(first, last, [file for file in self.files if file.min_time <= last and first <= file.max_time])
+
+
+class Timeline:
+    """The files of one view by time. It reads no index of a data file.
+
+    Stretches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
+    """
+
+    def __init__(self, database: str, files: FileSet, summaries: SummaryDirectory | None) -> None:
+        self.files = files
+        self._database = database
+        self._summaries = summaries
+
+    def coverage(self) -> Coverage:
+        """Ask again after `SummaryUnusable`."""
+        return NO_COVERAGE if self._summaries is None else self._summaries.coverage(self._database, self.files)
+
+    def whole(self, first: int, last: int) -> Stretch:
+        """One stretch for a whole range, which the caller knows to be short."""
+        return Stretch(first, last, self.files.between(first, last) if first <= last else ())
+
+    def at_times(self, times: Sequence[int]) -> Stretch:
+        """A stretch over some ascending times. Its files are only those that reach one of these."""
+        if not times:
+            return Stretch(GREATEST_TIME, LEAST_TIME, ())
+        near = self.files.pages_between(times[0], times[-1])
+        files = [
+            file
+            for page in near
+            if _has_any(times, page.min_time, page.max_time)
+            for file in page.files
+            if _has_any(times, file.min_time, file.max_time)
+        ]
+        return Stretch.of(times[0], GREATEST_TIME, files)
+
+    def first_files(self, first: int, last: int) -> list[DataFile]:
+        """The files of the first partition that has some with times in a range. All others begin later."""
+        for partition in self.files.partitions_between(first, last):
+            if files := [file for file in partition.files if file.min_time <= last and first <= file.max_time]:
+                return files
+        return []
+
+    def is_long(self, first: int, last: int, most_files: int | None = None) -> bool:
+        """True if a range is more than one stretch."""
+        count = most_files or self.files.settings.stretch_files
+        return self._border(first, last, count, newest_first=False) is not None
+
+    def walk(
+        self,
+        first: int,
+        last: int,
+        wanted: WantedPoints | None = None,
+        *,
+        newest_first: bool = False,
+        first_files: int | None = None,
+        most_files: int | None = None,
+    ) -> Iterator[Stretch]:
+        """Stretches that have each time of a range once. Where summaries rule out the wanted points, one has no files.
+
+        A stretch ends with the partition in which it reaches `most_files`. For a reader that may stop early, the first
+        one has only `first_files`, and each further one twice as many.
+        """
+        most_files = most_files or self.files.settings.stretch_files
+        count = first_files or most_files
+        # The newest files have no summary yet, and mostly they end the search.
+        may_skip = not newest_first
+        while first <= last:
+            border = self._border(first, last, count, newest_first=newest_first)
+            if border is not None and may_skip and wanted is not None:
+                silent = self._silent(wanted, first, last, newest_first=newest_first)
+                if silent.first <= silent.last:
+                    yield silent
+                    first, last = (first, silent.first - 1) if newest_first else (silent.last + 1, last)
+                    count = first_files or most_files
+                    may_skip = False
+                    continue
+            if border is None:
+                yield self.whole(first, last)
+                return
+            if newest_first:
+                yield self.whole(border, last)
+                last = border - 1
+            else:
+                yield self.whole(first, border - 1)
+                first = border
+            count = min(most_files, 2 * count)
+            may_skip = True
+
+    def _border(self, first: int, last: int, count: int, *, newest_first: bool) -> int | None:
+        """The first time after the border that has so many files on its near side. None if no more files follow."""
+        border = None
+        for partition in self.files.partitions_between(first, last, newest_first=newest_first):
+            if border is not None:
+                return border
+            count -= len(partition.files)
+            edge = partition.first if newest_first else partition.last + 1
+            if count <= 0 and first < edge <= last:
+                border = edge
+        return None
+
+    def _silent(self, wanted: WantedPoints, first: int, last: int, *, newest_first: bool) -> Stretch:
+        """The times at one end of a range in which no file has a wanted point. They may be none."""
+        if newest_first:
+            time = self.coverage().last_possible(wanted, first, last)
+            partition = self.files.partition_at(time) if time >= first else None
+            return Stretch(max(first, (time if partition is None else partition.last) + 1), last, ())
+        time = self.coverage().first_possible(wanted, first, last)
+        partition = self.files.partition_at(time) if time <= last else None
+        return Stretch(first, min(last, (time if partition is None else partition.first) - 1), ())
+
+
+def _has_any(times: Sequence[int], first: int, last: int) -> bool:
+    return bisect_left(times, first) < bisect_right(times, last)

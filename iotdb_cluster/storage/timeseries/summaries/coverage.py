@@ -1,0 +1,81 @@
+"""Tells at which times the summaries of a database describe its present files."""
+
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.summaries.format import SourceFile
+from iotdb_cluster.storage.timeseries.summaries.silence import Piece, SilenceSearch, WantedPoints
+from iotdb_cluster.storage.timeseries.summaries.summary import Summary
+
+
+class Coverage:
+    """Some summaries, compared with one set of files. It never changes.
+
+    A summary is *outdated* at the times of each file that it names but the set lacks, and of each file that the set has
+    in its span but it does not name. At all other times of its span, it describes exactly the points of the files.
+    """
+
+    def __init__(self, summaries: Sequence[Summary], outdated: Mapping[Summary, Sequence[Span]]) -> None:
+        self.summaries = summaries
+        """They ascend, and share no time."""
+        self.outdated = outdated
+        """Only summaries with outdated times are keys."""
+
+    def between(self, first: int, last: int) -> Sequence[Summary]:
+        """The summaries whose spans have some of these times."""
+        return _between(self.summaries, first, last)
+
+    def first_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
+        """The first time of a range at which a file may have a wanted point; after `last` if there is none."""
+        return self._forward.first_possible(wanted, first, last)
+
+    def last_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
+        """The last time of a range at which a file may have a wanted point; before `first` if there is none."""
+        return ~self._backward.first_possible(wanted, ~last, ~first)
+
+    @cached_property
+    def _pieces(self) -> list[Piece]:
+        return [
+            Piece(*span, summary)
+            for summary in self.summaries
+            for span in spans_without(self.outdated.get(summary, ()), summary.index.first, summary.index.last)
+        ]
+
+    @cached_property
+    def _forward(self) -> SilenceSearch:
+        return SilenceSearch(self._pieces, is_mirrored=False)
+
+    @cached_property
+    def _backward(self) -> SilenceSearch:
+        mirrored = [Piece(~piece.last, ~piece.first, piece.summary) for piece in reversed(self._pieces)]
+        return SilenceSearch(mirrored, is_mirrored=True)
+
+    def updated(self, summaries: Sequence[Summary], earlier: FileSet, files: FileSet) -> "Coverage":
+        """The coverage for other summaries and files. Only new summaries and those near changed files are compared."""
+        unknown = set() if summaries is self.summaries else set(summaries).difference(self.summaries)
+        for changed in files.changes_since(earlier) if len(unknown) < len(summaries) else ():
+            for file in changed:
+                unknown.update(_between(summaries, file.min_time, file.max_time))
+        compared = {**self.outdated, **{summary: _outdated_spans(summary, files) for summary in unknown}}
+        present = set(summaries) if compared else set()
+        outdated = {summary: spans for summary, spans in compared.items() if spans and summary in present}
+        return self if summaries is self.summaries and outdated == self.outdated else Coverage(summaries, outdated)
+
+
+NO_COVERAGE = Coverage((), {})
+
+
+def _between(summaries: Sequence[Summary], first: int, last: int) -> Sequence[Summary]:
+    begin = bisect_left(summaries, first, key=lambda summary: summary.index.last)
+    return summaries[begin : bisect_right(summaries, last, key=lambda summary: summary.index.first)]
+
+
+def _outdated_spans(summary: Summary, files: FileSet) -> list[Span]:
+    present: Iterable[SourceFile] = map(SourceFile.of, files.between(summary.index.first, summary.index.last))
+    differences = Counter(present)
+    differences.subtract(summary.index.sources)
+    return sorted([(file.min_time, file.max_time) for file, count in differences.items() if count])

@@ -1,0 +1,222 @@
+"""The layout of a summary file: the statistics of each series in a span of time, as a whole and for each hour.
+
+A file has a head, its index, the list of its series, and blocks. A block has the runs of consecutive series, so a
+reader of one series needs a few kilobytes. Each of these pieces has a checksum of its own.
+docs/internals/formats.md, "Summaries", lists the fields.
+"""
+
+import struct
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from hashlib import blake2b
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+from zlib_ng.zlib_ng import crc32
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
+from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
+
+SUMMARY_FORMAT = b"iotdb-cluster summary 1\n"
+
+BLOCK_RUNS = 2_048
+"""A block has about so many runs. To unpack them takes as long as the fixed cost of a block."""
+RUNS_MAX = 1 << 26
+HOURS_MAX = 1 << 20
+"""No writer makes a summary with more runs or hours. This limits the memory for a file that lies."""
+
+_HEAD = struct.Struct(f"<{len(SUMMARY_FORMAT)}sII")
+"""The format, then the size and the CRC-32 of the index."""
+HEAD_BYTES = _HEAD.size
+_FACTS = struct.Struct("<qqq?I16sIII")
+"""The index begins with these: the first and last time, the length of an hour, whether the rows are counted, the number
+and the digest of the series, and the numbers of the data files, of the blocks of totals, and of those of hours."""
+_SOURCE = struct.Struct("<16sqq")
+_NUMBER = np.dtype("<i8")
+_BLOCK_FIELDS = 3
+_FIXED_ARRAYS = 4
+"""A block has the series, the count, the first time and the duration of each run, then the partial aggregates."""
+
+
+class SourceFile(NamedTuple):
+    """What identifies a data file in a summary. Names do not, because a copy from another node gets a new one."""
+
+    digest: bytes
+    min_time: int
+    max_time: int
+
+    @classmethod
+    def of(cls, file: DataFile) -> "SourceFile":
+        return cls(file.digest, file.min_time, file.max_time)
+
+
+@dataclass(frozen=True, slots=True)
+class SummaryContent:
+    """The points from `first` to `last` of all data files that have such times, with no deletion applied.
+
+    In `totals` and `hours`, `runs` has the number of a series, and the order is by series and time. The partial
+    aggregates are 64-bit integers: the bits of a double for a sum or a decimal, and otherwise the value.
+    """
+
+    first: int
+    last: int
+    sources: Sequence[SourceFile]
+    series: StoredSeries
+    totals: RunStatistics
+    hour_length: int
+    hours: RunStatistics | None
+    counts_rows: bool
+    """False if the cells of a row may lie in several files. The counts of `ROW` are then too high."""
+
+
+class Blocks(NamedTuple):
+    """For each block: its first series, its number of runs, and where its bytes begin and end."""
+
+    first_series: Positions
+    run_counts: Positions
+    begins: Positions
+    ends: Positions
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class SummaryIndex:
+    """What a node keeps in memory of a summary: some bytes for each data file and block."""
+
+    first: int
+    last: int
+    min_time: int
+    max_time: int
+    """All points lie between these two times."""
+    hour_length: int
+    counts_rows: bool
+    series_count: int
+    series_digest: bytes
+    """Most summaries of a database have the same series, and share one list of them in memory."""
+    series_bytes: tuple[int, int]
+    packed_sources: bytes
+    totals: Blocks
+    hours: Blocks | None
+
+    @property
+    def sources(self) -> list[SourceFile]:
+        return list(map(SourceFile._make, _SOURCE.iter_unpack(self.packed_sources)))
+
+
+def as_integers(values: Values) -> Positions:
+    """Values in the form that the runs of a summary have."""
+    return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
+
+
+def as_values(integers: Positions, dtype: np.dtype[np.generic]) -> Values:
+    return (integers.view(np.float64) if dtype.kind == "f" else integers).astype(dtype, copy=False)
+
+
+def digest_of(data: bytes) -> bytes:
+    return blake2b(data, digest_size=16).digest()
+
+
+def encode_summary(content: SummaryContent) -> bytes:
+    series = content.series.encode()
+    totals = list(_packed_blocks(content.totals))
+    hours = [] if content.hours is None else list(_packed_blocks(content.hours))
+    blocks = [*totals, *hours]
+    facts = _FACTS.pack(
+        content.first,
+        content.last,
+        content.hour_length,
+        content.counts_rows,
+        len(content.series),
+        digest_of(series),
+        len(content.sources),
+        len(totals),
+        len(hours),
+    )
+    sources = [_SOURCE.pack(*each) for each in content.sources]
+    sizes = [len(series), *(field for first, count, data in blocks for field in (first, count, len(data)))]
+    index = b"".join([facts, *sources, np.array(sizes, _NUMBER).tobytes()])
+    head = _HEAD.pack(SUMMARY_FORMAT, len(index), crc32(index))
+    return b"".join([head, index, series, *(data for _, _, data in blocks)])
+
+
+def _packed_blocks(runs: RunStatistics) -> Iterator[tuple[int, int, bytes]]:
+    """The first series, the number of runs and the bytes of each block. No series is divided."""
+    begins = sorted(set(runs.runs.searchsorted(runs.runs[::BLOCK_RUNS]).tolist()))
+    arrays = [
+        runs.runs,
+        runs.counts,
+        runs.first,
+        runs.last - runs.first,
+        *map(runs.partials.__getitem__, HOUR_PARTIALS),
+    ]
+    for begin, end in pairwise([*begins, len(runs.runs)]):
+        yield int(runs.runs[begin]), end - begin, pack([each[begin:end] for each in arrays])
+
+
+def index_bytes_in(head: bytes) -> int:
+    """The size of the index that follows a head. Raise `MalformedInput` if it is not the head of a summary."""
+    if len(head) != HEAD_BYTES or not head.startswith(SUMMARY_FORMAT):
+        raise MalformedInput("it does not begin like a summary of this release")
+    size: int = _HEAD.unpack(head)[1]
+    return size
+
+
+def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryIndex:
+    """Raise `MalformedInput` if the index is damaged, or does not suit the size of its file."""
+    if len(index) < _FACTS.size or head != _HEAD.pack(SUMMARY_FORMAT, len(index), crc32(index)):
+        raise MalformedInput("the index of a summary has a wrong checksum")
+    first, last, hour_length, counts_rows, series_count, digest, *counts = _FACTS.unpack_from(index)
+    source_count, total_count, hour_count = counts
+    sources_end = _FACTS.size + source_count * _SOURCE.size
+    table_bytes = _NUMBER.itemsize * (1 + _BLOCK_FIELDS * (total_count + hour_count))
+    if not source_count or len(index) != sources_end + table_bytes:
+        raise MalformedInput("the index of a summary has a wrong size")
+    packed_sources = index[_FACTS.size : sources_end]
+    _, min_times, max_times = zip(*_SOURCE.iter_unpack(packed_sources), strict=True)
+    min_time, max_time = max(first, min(min_times)), min(last, max(max_times))
+    table = np.frombuffer(index[sources_end:], _NUMBER)
+    first_series, run_counts, sizes = table[1:].reshape(-1, _BLOCK_FIELDS).T
+    offsets = np.cumsum([HEAD_BYTES + len(index), table[0], *sizes.tolist()])
+    has_sizes = (table >= 0).all() and table.max() <= max(file_bytes, RUNS_MAX) and offsets[-1] == file_bytes
+    has_runs = max(series_count, run_counts.max(initial=0)) <= RUNS_MAX
+    has_hours = hour_length > 0 and (not hour_count or (max_time - min_time) // hour_length <= HOURS_MAX)
+    if not (has_sizes and has_runs and has_hours and min_time <= max_time):
+        raise MalformedInput("the index of a summary has impossible sizes or times")
+    blocks = first_series, run_counts, offsets[1:-1], offsets[2:]
+    return SummaryIndex(
+        first=first,
+        last=last,
+        min_time=min_time,
+        max_time=max_time,
+        hour_length=hour_length,
+        counts_rows=counts_rows,
+        series_count=series_count,
+        series_digest=digest,
+        series_bytes=(int(offsets[0]), int(offsets[1])),
+        packed_sources=packed_sources,
+        totals=Blocks(*[each[:total_count] for each in blocks]),
+        hours=Blocks(*[each[total_count:] for each in blocks]) if hour_count else None,
+    )
+
+
+def read_runs(block: bytes, count: int, is_wanted: Mask, names: Collection[str]) -> RunStatistics:
+    """The runs of some series in a block with so many runs. `is_wanted` has a flag for each series of the summary.
+
+    Raise `MalformedInput` if the block is damaged.
+    """
+    arrays = PackedArrays(block, _FIXED_ARRAYS + len(HOUR_PARTIALS))
+    series = arrays.unpack(0, count)
+    if not count or series.min() < 0 or series.max() >= len(is_wanted):
+        raise MalformedInput("a block of a summary names unknown series")
+    (kept,) = is_wanted[series].nonzero()
+    counts, first, durations = (arrays.unpack(at, count)[kept] for at in range(1, _FIXED_ARRAYS))
+    partials: Mapping[str, Values] = {
+        name: arrays.unpack(_FIXED_ARRAYS + HOUR_PARTIALS.index(name), count)[kept] for name in names
+    }
+    return RunStatistics(series[kept], counts, first, first + durations, partials)

@@ -1,0 +1,88 @@
+"""Chooses the span of the next summary (docs/internals/storage.md, "Summaries")."""
+
+from collections.abc import Container, Iterator, Sequence
+from itertools import islice
+from operator import attrgetter
+
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.summaries.coverage import Coverage
+from iotdb_cluster.storage.timeseries.summaries.format import HOURS_MAX
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+_LEAST_SHARE = 8
+"""A span is shortened for its hours to one in so many of its files. With fewer, their own hours are nearly as fast."""
+
+_UNSETTLED = (PartitionState.CHANGED, PartitionState.JOINED)
+
+
+def hour_length(settings: StoreSettings) -> int:
+    return max(1, settings.precision.per_day // settings.hours_per_day)
+
+
+def next_span(files: FileSet, coverage: Coverage, damaged: Container[str]) -> Span | None:
+    """The oldest span that needs a summary. Spans that compaction is about to change, or with damaged files, wait."""
+    current = [summary.index for summary in coverage.summaries if summary not in coverage.outdated]
+    for gap in spans_without([(index.first, index.last) for index in current]):
+        for span in _divided(files, *gap):
+            is_settled = not any(each.state in _UNSETTLED for each in files.partitions_between(*span))
+            if is_settled and not any(file.directory_path in damaged for file in files.between(*span)):
+                return span
+    return None
+
+
+def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
+    """Divide a gap into spans of `summary_files`. The newest files of a database wait until they are enough.
+
+    The span before another summary may have twice as many, so that a late file leaves no remnant.
+    """
+    count = files.settings.summary_files
+    most = count if last == GREATEST_TIME else 2 * count
+    while first <= last and files.has_times(first, last):
+        begun = list(islice(_begun_between(files, first, last), most + 1))
+        if len(begun) <= most:
+            if last < GREATEST_TIME:
+                yield first, last
+            return
+        end = min(last, _end_before(begun, count, files.settings))
+        yield first, end
+        first = end + 1
+
+
+def _begun_between(files: FileSet, first: int, last: int) -> Iterator[DataFile]:
+    """The files that begin within a range, by their first times."""
+    for partition in files.partitions_between(first, last):
+        own = [file for file in partition.files if first <= file.min_time <= last]
+        yield from sorted(own, key=attrgetter("min_time"))
+
+
+def _end_before(begun: Sequence[DataFile], count: int, settings: StoreSettings) -> int:
+    """The end of a span for the first files. It is the end of an hour, so that no hour lies in two summaries."""
+    hour = hour_length(settings)
+    return hour * max(begun[count].min_time // hour, begun[0].min_time // hour + 1) - 1
+
+
+def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
+    """The beginning of a span whose hours fit into `summary_runs`. None if that would have too few files."""
+    settings = files.settings
+    hour = hour_length(settings)
+    first, last = span
+    min_time, max_time = times_in(files, span)
+    if min_time - min_time % hour < LEAST_TIME:
+        return None
+    end = hour * (min_time // hour + min(HOURS_MAX, settings.summary_runs // series_count))
+    if max_time < end:
+        return span
+    begun = list(_begun_between(files, first, min(last, end)))
+    if len(begun) <= max(1, settings.summary_files // _LEAST_SHARE) or end <= begun[0].min_time:
+        return None
+    return first, _end_before(begun, len(begun) - 1, settings)
+
+
+def times_in(files: FileSet, span: Span) -> Span:
+    """The part of a span from the first to the last time of its files."""
+    own = files.between(*span)
+    return max(span[0], min([file.min_time for file in own])), min(span[1], max([file.max_time for file in own]))

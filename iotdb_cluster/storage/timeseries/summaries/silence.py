@@ -1,0 +1,122 @@
+"""Skips the times at which summaries show that no file has a wanted point of some series."""
+
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from operator import attrgetter
+from typing import NamedTuple
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.filters import may_match
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.columns.values import NATIVE
+from iotdb_cluster.storage.timeseries.summaries.format import as_values, digest_of
+from iotdb_cluster.storage.timeseries.summaries.summary import Summary, SummaryUnusable
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.schema import DataType
+
+_REMEMBERED_SEARCHES = 4_096
+_BOUNDS = ("least", "greatest")
+
+
+class Piece(NamedTuple):
+    """Times at which a summary describes the files."""
+
+    first: int
+    last: int
+    summary: Summary
+
+
+class WantedPoints(NamedTuple):
+    """The points that a reader looks for."""
+
+    series: Callable[[], SeriesTable]
+    """Tells which series it still needs. Most readers are done before anybody asks."""
+    values: Filter | None = None
+    """For a reader of one series: it needs only the points that may match this checked filter."""
+
+
+class SilenceSearch:
+    """Searches ascending pieces forward in time. A search backward is the same search on mirrored times, `~time`.
+
+    A series that has been silent for years is absent from hundreds of summaries. So the end of such a sequence is
+    remembered, and a dashboard that repeats its query pays for it once.
+    """
+
+    def __init__(self, pieces: Sequence[Piece], *, is_mirrored: bool) -> None:
+        self._pieces = pieces
+        self._is_mirrored = is_mirrored
+        self._ends = BoundedCache[tuple[int, bytes], int](_REMEMBERED_SEARCHES)
+
+    def first_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
+        """The first time from `first` on at which a file may have a wanted point. The search stops after `last`."""
+        series: SeriesTable | None = None
+        with suppress(SummaryUnusable):  # The caller then reads the files from that summary on.
+            while first <= last and (at := self._piece_at(first)) is not None:
+                series = wanted.series() if series is None else series
+                piece = self._pieces[at]
+                _, numbers = piece.summary.series().namesakes(series)
+                if not len(numbers):
+                    first = self._pieces[self._last_without(series, at)].last + 1
+                    continue
+                time = self._first_in(piece._replace(first=first), series, numbers, wanted.values)
+                if time is not None:
+                    return time
+                first = piece.last + 1
+        return first
+
+    def _first_in(self, piece: Piece, series: SeriesTable, numbers: Positions, values: Filter | None) -> int | None:
+        """The first time of a piece at which the stored series with these numbers may have a wanted point."""
+        summary = piece.summary
+        if values is None or not _can_test_values(summary, numbers, series.keys[0]):
+            return self._first_of(piece, summary.runs(numbers))
+        data_type = series.keys[0][1]
+        time = self._first_of(piece, _matching(summary.runs(numbers, _BOUNDS), values, data_type))
+        if time is None or summary.index.hours is None:
+            return time
+        return self._first_of(piece, _matching(summary.runs(numbers, _BOUNDS, by_hour=True), values, data_type))
+
+    def _first_of(self, piece: Piece, runs: RunStatistics) -> int | None:
+        begins, ends = (~runs.last, ~runs.first) if self._is_mirrored else (runs.first, runs.last)
+        begins = begins[(ends >= piece.first) & (begins <= piece.last)]
+        return max(piece.first, int(begins.min())) if len(begins) else None
+
+    def _piece_at(self, time: int) -> int | None:
+        at = bisect_right(self._pieces, time, key=attrgetter("first")) - 1
+        return at if at >= 0 and time <= self._pieces[at].last else None
+
+    def _last_without(self, series: SeriesTable, begin: int) -> int:
+        """The last of the pieces that follow one without a gap, and that have none of some series either."""
+        key = begin, _digest_of_table(series)
+        end = self._ends.get(key)
+        if end is not None:
+            return end
+        pieces = self._pieces
+        lacking = {pieces[begin].summary.index.series_digest}
+        end = begin
+        while end + 1 < len(pieces) and pieces[end].last + 1 == pieces[end + 1].first:
+            summary = pieces[end + 1].summary
+            if summary.index.series_digest not in lacking and len(summary.series().namesakes(series)[1]):
+                break
+            lacking.add(summary.index.series_digest)
+            end += 1
+        return self._ends.put(key, end)
+
+
+def _can_test_values(summary: Summary, numbers: Positions, key: ColumnKey) -> bool:
+    """False where files may replace each other's points. A reader may meet old values that the summary lacks."""
+    stored = summary.series()
+    keys = [stored.keys[at] for at in stored.key_positions(numbers).tolist()]
+    return summary.index.counts_rows and keys == [key] and key[1] is not DataType.TEXT
+
+
+def _matching(runs: RunStatistics, values: Filter, data_type: DataType) -> RunStatistics:
+    least, greatest = (as_values(runs.partials[name], NATIVE[data_type]) for name in _BOUNDS)
+    return runs.where(may_match(values, least, greatest, data_type))
+
+
+def _digest_of_table(series: SeriesTable) -> bytes:
+    names = ascii((list(series.devices), [name for name, _ in series.keys])).encode()
+    return digest_of(names + series.device_of.tobytes() + series.key_of.tobytes())

@@ -1,0 +1,197 @@
+"""Each kind of query touches about as many files and bytes in an old store as in a young one."""
+
+from collections import Counter
+from contextlib import closing
+from dataclasses import replace
+from functools import cache
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.server.query.scan.store_pages import page_of_store
+from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.read import extent
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
+from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
+from iotdb_cluster.types.devices import (
+    Aggregation,
+    DeviceScan,
+    MeasurementTest,
+    Partial,
+    PartialFunction,
+    RowChoice,
+    RowLimit,
+)
+from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, OLD_PUMP, PUMPS, AgedStore
+from tests.server.query.test_scan_clauses import LARGE_PAGES, answer_of
+
+pytestmark = pytest.mark.slow
+
+YOUNG, OLD = 14, 62
+"""Days, with a file each. A summary has four of them, and the last two files have none."""
+EVER = LEAST_TIME, GREATEST_TIME
+EVERYTHING = DeviceScan([*PUMPS, OLD_PUMP], None, *EVER, RowChoice.ALL)
+COUNTS = Aggregation([0, 1, 2], (Partial(PartialFunction.COUNT, HEAT), Partial(PartialFunction.COUNT, LOAD)))
+
+
+@cache
+def plant(days, *, is_summarized=True):
+    aged = AgedStore(days)
+    while is_summarized and write_next_summary(aged.store):
+        pass
+    return aged
+
+
+def first_points(store, path, count=3, condition=None):
+    with closing(store.open_series(path, condition)) as reader:
+        return reader.next_batch(count)[0].tolist()
+
+
+def last_times(store, devices, key):
+    points = LastPoints(SeriesTable.of_column(devices, key))
+    LastPointSearch(points, store.open_devices, *EVER, lambda: None).run(np.arange(len(devices)))
+    return [time if is_found else None for time, is_found in zip(points.times.tolist(), points.is_found, strict=True)]
+
+
+def times_of(store, scan):
+    return [time for _, time, _ in answer_of(store, scan)]
+
+
+def first_page(store, scan):
+    return page_of_store(store, "root.a", scan, replace(LARGE_PAGES, cells=30), lambda: None).times.tolist()
+
+
+def ordered_times(store, first, last):
+    (reader,) = store.open_devices(PUMPS[:1], 1)
+    with closing(reader):
+        pages = OrderedChunks(reader, first, last, lambda: None).pages([HEAT])
+        return [time for _, page in pages for time in page.times.tolist()]
+
+
+def edge(function):
+    return replace(EVERYTHING, aggregation=Aggregation([0, 1, 2], (Partial(function, HEAT),)))
+
+
+def edge_times(store, function):
+    return [cells[Partial(function, HEAT).column] for _, _, cells in answer_of(store, edge(function))]
+
+
+QUERIES = {
+    "the last point": lambda store, end: store.last_point(f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
+    "the last point of a silent series": lambda store, end: (
+        store.last_point(f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
+    ),
+    "the last point of an empty series": lambda store, end: (
+        store.last_point(f"{PUMPS[0]}.alarm", LOAD[1], *EVER) is None
+    ),
+    "a value long ago": lambda store, end: store.value_at(f"{PUMPS[0]}.load", 5) == 5,
+    "the first points": lambda store, end: first_points(store, f"{PUMPS[0]}.heat") == [0, 1, 2],
+    "all points of a silent series": lambda store, end: first_points(store, f"{OLD_PUMP}.heat", 99) == [*range(DAY)],
+    "all points of an empty series": lambda store, end: first_points(store, f"{PUMPS[0]}.alarm") == [],
+    "the last points of many": lambda store, end: last_times(store, [*PUMPS, OLD_PUMP], HEAT) == [end, end, DAY - 1],
+    "the last points of empty series": lambda store, end: last_times(store, PUMPS, ("alarm", LOAD[1])) == [None, None],
+    "the rows of the last hour": lambda store, end: (
+        times_of(store, replace(EVERYTHING, first=end - HOUR + 1)) == [*range(end - HOUR + 1, end + 1)] * 2
+    ),
+    "the last hour in order of time": lambda store, end: ordered_times(store, end - 1, GREATEST_TIME) == [end - 1, end],
+    "the first page of all rows": lambda store, end: first_page(store, EVERYTHING) == [*range(7)],
+    "all rows of a silent device": lambda store, end: (
+        times_of(store, replace(EVERYTHING, devices=[OLD_PUMP])) == [*range(DAY)]
+    ),
+    "the newest rows": lambda store, end: (
+        times_of(store, replace(EVERYTHING, rows=RowChoice.NEWEST)) == [end, end, DAY - 1]
+    ),
+    "the newest rows that pass": lambda store, end: (
+        times_of(store, replace(EVERYTHING, rows=RowChoice.NEWEST, condition=((MeasurementTest("heat"),),)))
+        == [end, end, DAY - 1]
+    ),
+    "a limit on the newest rows": lambda store, end: (
+        times_of(store, replace(EVERYTHING, limit=RowLimit(2, is_newest=True))) == [end, end]
+    ),
+    "a limit that a silent device cannot reach": lambda store, end: (
+        times_of(store, replace(EVERYTHING, devices=[OLD_PUMP], limit=RowLimit(99, is_newest=True))) == [*range(DAY)]
+    ),
+    "the greatest times": lambda store, end: edge_times(store, PartialFunction.MAX_TIME) == [end, end, DAY - 1],
+    "the least times": lambda store, end: edge_times(store, PartialFunction.MIN_TIME) == [0, 0, 0],
+}
+
+
+@pytest.mark.parametrize("name", QUERIES)
+def test_a_query_of_few_points_reads_no_more_after_years(name):
+    young, old = plant(YOUNG), plant(OLD)
+    for aged, days in ((young, YOUNG), (old, OLD)):
+        assert QUERIES[name](aged.started(), days * DAY - 1)
+    assert len(young.disk.opened_data_files) == len(old.disk.opened_data_files) <= 8
+    assert len(young.disk.reads) == len(old.disk.reads)
+    assert sum(size for _, size in old.disk.reads) <= 1.1 * sum(size for _, size in young.disk.reads)
+
+
+def test_a_search_by_value_opens_only_the_files_around_its_matches():
+    is_match = Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.LONG, 5 * DAY))
+    for days in (YOUNG, OLD):
+        aged = plant(days)
+        assert [5 * DAY] == first_points(aged.started(), f"{PUMPS[0]}.load", condition=is_match)
+        assert 4 == len(aged.disk.opened_data_files)
+        # A condition on one series lets the others of its rows skip the same times.
+        store = aged.started()
+        with (
+            closing(store.open_series(f"{PUMPS[0]}.load")) as load,
+            closing(store.open_series(f"{PUMPS[0]}.heat")) as heat,
+        ):
+            heat.skip(load.unmatched(is_match))
+            assert [*range(5 * DAY, 6 * DAY)] == heat.next_batch(1_000)[0].tolist()
+        assert 4 == len(aged.disk.opened_data_files)
+
+
+def test_the_extent_of_a_long_range_is_estimated_from_few_files(monkeypatch):
+    monkeypatch.setattr(extent, "_EXACT_FILES", 8)
+    aged = plant(OLD)
+    found = aged.started().extent(f"{PUMPS[0]}.load", *EVER)
+    assert (OLD, OLD * DAY) == (len(found.files), found.rows_in_files)
+    assert 15 == len(aged.disk.opened_data_files)
+
+
+def test_daily_sums_and_a_count_of_everything_open_only_the_files_that_have_no_summary():
+    daily = Aggregation([0], (Partial(PartialFunction.SUM, LOAD),), width=DAY, origin=HOUR)
+    for days in (YOUNG, OLD):
+        aged = plant(days)
+        store = aged.started()
+        sums = Counter()
+        for _, time, cells in answer_of(store, replace(EVERYTHING, devices=PUMPS[:1], aggregation=daily)):
+            sums[(time - HOUR) // DAY] += sum(cells.values())
+        counts = [sum(cells.values()) for _, _, cells in answer_of(store, replace(EVERYTHING, aggregation=COUNTS))]
+        expected = Counter()
+        for time in range(days * DAY):
+            expected[(time - HOUR) // DAY] += time
+        assert expected == sums
+        assert 2 * DAY * (2 * days + 1) == sum(counts)
+        assert 2 == len(aged.disk.opened_data_files)
+
+
+@pytest.mark.parametrize(
+    "scan",
+    [
+        replace(EVERYTHING, aggregation=COUNTS),
+        replace(EVERYTHING, aggregation=replace(COUNTS, width=3)),
+        replace(EVERYTHING, aggregation=COUNTS, condition=((MeasurementTest("load", CompareOp.GT, 20),),)),
+        replace(
+            EVERYTHING, limit=RowLimit(9, is_newest=True), condition=((MeasurementTest("load", CompareOp.LT, 2),),)
+        ),
+        replace(EVERYTHING, rows=RowChoice.NEWEST),
+    ],
+)
+def test_without_summaries_a_long_scan_holds_the_parts_of_one_stretch_at_a_time(scan, monkeypatch):
+    begin_table, file_counts = DatabaseReader._begin_table, []
+
+    def noting_files(reader, *stretch):
+        begin_table(reader, *stretch)
+        file_counts.append(len(reader._files))
+
+    aged = plant(YOUNG, is_summarized=False)
+    monkeypatch.setattr(DatabaseReader, "_begin_table", noting_files)
+    assert answer_of(aged.started(), scan)
+    assert max(file_counts) <= aged.settings.stretch_files

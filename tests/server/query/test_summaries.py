@@ -1,0 +1,164 @@
+"""Summaries follow the files, take no room that is needed, and never make an answer wrong."""
+
+from dataclasses import replace
+
+import pytest
+
+from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.server.query.scan.summary_builder import build_summary
+from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+from tests.server.query.aged_store import DAY, HEAT, LOAD, OLD_PUMP, PUMPS, SETTINGS, AgedStore
+from tests.server.query.test_scan_clauses import answer_of
+from tests.storage.timeseries.timeseries_model import tablet
+
+DAYS = 10
+TIMES = range(DAYS * DAY)
+
+
+def summarize(aged):
+    """The number of summaries that were computed."""
+    while aged.compact():
+        pass
+    count = 0
+    while write_next_summary(aged.store):
+        count += 1
+    return count
+
+
+@pytest.fixture
+def aged():
+    """Two summaries of four files each, and two more files."""
+    found = AgedStore(DAYS)
+    assert 2 == summarize(found)
+    return found
+
+
+def total(aged, function=PartialFunction.SUM, key=LOAD, width=0, combine=sum):
+    aggregation = Aggregation([0], (Partial(function, key),), width)
+    scan = DeviceScan(PUMPS[:1], None, LEAST_TIME, GREATEST_TIME, RowChoice.ALL, aggregation=aggregation)
+    return combine([value for _, _, cells in answer_of(aged.store, scan) for value in cells.values()])
+
+
+def opened_for_sum(aged, expected, **options):
+    """The number of data files that a sum opens after a start."""
+    aged.started()
+    assert expected == total(aged, **options)
+    return len(aged.disk.opened_data_files)
+
+
+def test_a_late_point_counts_at_once_and_only_its_summary_is_written_again(aged):
+    before = aged.summary_paths
+    aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_005])}, [5]))
+    assert sum(TIMES) + 1_000 == total(aged)
+    aged.settle()
+    assert 4 == opened_for_sum(aged, sum(TIMES) + 1_000)
+    assert 1 == summarize(aged)
+    assert 1 == len(set(before) & set(aged.summary_paths))
+    assert 2 == opened_for_sum(aged, sum(TIMES) + 1_000)
+
+
+def test_a_point_in_memory_ends_the_silence_of_a_series(aged):
+    aged.write(tablet(OLD_PUMP, {"load": (LOAD[1], [7])}, [5 * DAY]))
+    for _ in ("in memory", "in a file that no summary names"):
+        assert (5 * DAY, 7) == aged.store.last_point(f"{OLD_PUMP}.load", LOAD[1], LEAST_TIME, GREATEST_TIME)
+        aged.flush()
+
+
+def test_deleted_points_do_not_return_from_a_summary(aged):
+    aged.write(DeletePlan(4 * DAY + 1, f"{PUMPS[0]}.load"))
+    assert sum(TIMES[4 * DAY + 2 :]) == total(aged)
+
+
+def test_points_that_were_written_after_a_deletion_count(aged):
+    aged.write(DeletePlan(4 * DAY - 1, f"{PUMPS[0]}.load"))
+    aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_000])}, [5]))
+    aged.flush()
+    with aged.store.pinned_files("root.a") as (files, access):
+        aged.store.summaries.add(
+            "root.a", encode_summary(build_summary("root.a", files, access, (0, 63), lambda: None))
+        )
+    assert sum(TIMES[4 * DAY :]) + 1_000 == total(aged)
+
+
+def test_a_deleted_series_does_not_slow_down_the_others(aged):
+    aged.write(DeleteTimeseriesPlan(f"{PUMPS[0]}.heat"))
+    aged.flush()
+    assert 2 == opened_for_sum(aged, sum(TIMES))
+
+
+def test_a_widened_series_is_answered_in_its_new_type(aged):
+    aged.write(
+        *[WidenPlan(f"{PUMPS[0]}.load", DataType.DOUBLE, step, "a") for step in (WidenStep.WATCH, WidenStep.FINISH)]
+    )
+    aged.flush()
+    wide = "load", DataType.DOUBLE
+    assert 2 == opened_for_sum(
+        aged, sum(range(DAY - 1, DAYS * DAY, DAY)), key=wide, function=PartialFunction.GREATEST, width=DAY
+    )
+
+
+@pytest.mark.slow
+def test_damage_anywhere_in_a_summary_changes_no_answer_and_is_repaired(aged):
+    path = aged.summary_paths[0]
+    whole = bytes(aged.disk.files[path])
+    flipped = [whole[:at] + bytes([whole[at] ^ 4]) + whole[at + 1 :] for at in range(0, len(whole), 23)]
+    for damaged in [b"", whole[:-1], whole + b"\0", *flipped]:
+        aged.disk.write_durably(path, damaged)
+        aged.reopen()
+        assert sum(TIMES) == total(aged) == total(aged, width=DAY)
+        assert aged.store.damage is None
+        summarize(aged)
+        # Two summaries share the list of their series, so that of one may not have been read.
+        assert aged.disk.files[path] in (whole, damaged)
+    aged.disk.write_durably(path, whole[:-1] + bytes([whole[-1] ^ 1]))
+    aged.reopen()
+    total(aged, width=DAY)
+    assert 1 == summarize(aged)
+    assert whole == aged.disk.files[path]
+
+
+def test_a_summary_that_is_removed_under_a_running_store_is_written_again(aged):
+    before = aged.summary_paths
+    aged.disk.remove_directory("data/7/summaries")
+    assert sum(TIMES) == total(aged)
+    assert 2 == summarize(aged)
+    assert before == aged.summary_paths
+
+
+def test_a_damaged_data_file_is_reported_and_gets_no_summary():
+    aged = AgedStore(DAYS)
+    oldest = min(aged.store.snapshot().manifest.files, key=lambda file: file.min_time)
+    aged.disk.files[f"data/7/{oldest.directory_path}"][-20] ^= 1
+    aged.reopen()
+    summarize(aged)
+    assert aged.store.damage is not None
+    assert 1 == len(aged.summary_paths)
+    with pytest.raises(FileDamaged):
+        total(aged)
+
+
+def test_without_room_no_summary_is_written_and_outdated_ones_are_removed(aged):
+    aged.write(tablet(PUMPS[0], {"heat": (HEAT[1], [1.0])}, [5]))
+    aged.settle()
+    assert not write_next_summary(aged.store, has_room_for=lambda size: False)
+    assert 1 == len(aged.summary_paths)
+
+
+def test_summaries_end_with_their_database_and_with_their_store(aged):
+    aged.write(DeleteStorageGroupPlan("root.a"))
+    assert (0, []) == (summarize(aged), aged.summary_paths)
+    other = AgedStore(DAYS)
+    write_next_summary(other.store, has_room_for=lambda size: not size or other.store.drop() is None)
+    assert {} == other.disk.files
+
+
+def test_slow_series_get_only_totals_which_still_answer_a_count():
+    aged = AgedStore(DAYS, replace(SETTINGS, summary_hour_points=5))
+    summarize(aged)
+    assert 2 == opened_for_sum(aged, sum(TIMES))
+    assert DAYS == opened_for_sum(aged, sum(TIMES), width=DAY)
