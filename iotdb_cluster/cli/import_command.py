@@ -1,7 +1,7 @@
 """The command `iotdb-cluster import`."""
 
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -17,7 +17,7 @@ from iotdb_cluster.cli.file_commands import resumable
 from iotdb_cluster.cli.import_report import describe, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.target import logged_in
+from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
 from iotdb_cluster.types.messages.wording import counted
@@ -103,7 +103,14 @@ def import_(
     log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True, transfers=True)
     if bad_rows is not None:
         _check_bad_rows(bad_rows, files)
-    _import(files, options, zone, log_in, bad_rows, int(max_unpacked * 10**9), dry_run=dry_run, resume=resume)
+
+    def unit_session() -> Session:
+        """It logs in only if a file states a unit."""
+        return Session(client_nodes(node), user, password, dialect="current", time_zone=zone)
+
+    _import(
+        files, options, zone, log_in, unit_session, bad_rows, int(max_unpacked * 10**9), dry_run=dry_run, resume=resume
+    )
 
 
 def _import(
@@ -111,6 +118,7 @@ def _import(
     options: ImportOptions,
     zone: str,
     log_in: Callable[[], Session],
+    new_unit_session: Callable[[], Session],
     bad_rows: Path | None,
     unpacked_max_bytes: int,
     *,
@@ -120,6 +128,7 @@ def _import(
     can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
         session = _session(opened, log_in, is_needed=not dry_run)
+        unit_session = None if session is None else opened.enter_context(closing(new_unit_session()))
         bar = opened.enter_context(ProgressBar())
         on_progress = partial(show_progress, bar)
         state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
@@ -129,6 +138,7 @@ def _import(
                 options,
                 zone,
                 session,
+                unit_session=unit_session,
                 skip_bad=bad_rows is not None,
                 on_progress=on_progress,
                 unpacked_max_bytes=unpacked_max_bytes,
@@ -167,6 +177,8 @@ def _session(opened: ExitStack, log_in: Callable[[], Session], *, is_needed: boo
 
 def _report(done: ImportResult, bad_rows: Path | None) -> None:
     print(counted(done.points, "point"))
+    if done.unit_note:
+        complain(f"note: {done.unit_note}")
     for each in done.expired:
         complain(each)
     if done.bad:

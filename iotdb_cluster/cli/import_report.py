@@ -72,6 +72,13 @@ def _types(layout: Layout) -> Iterator[str]:
     for kind, found in by_type.items():
         more = f" and {len(found) - _NAMES_SHOWN:,} more" if len(found) > _NAMES_SHOWN else ""
         yield f"{kind}: {', '.join(found[:_NAMES_SHOWN])}{more}"
+    units = [
+        f"{heading} {unit}"
+        for heading, unit in zip(layout.headings, layout.units, strict=False)
+        if unit and heading in layout.column_types
+    ]
+    if units:
+        yield f"units: {', '.join(units[:_NAMES_SHOWN])}"
     if names.prefix:
         yield f"all below {names.prefix}"
 

@@ -91,7 +91,7 @@ def test_a_zone_above_the_table_counts(read, above):
     [
         ("Europe/Oslo", "time", "UTC"),
         ("Europe/Oslo", "time (UTC)", ""),
-        ("(UTC+01:00) Amsterdam", "time", ""),
+        ("(UTC+01:00) Amsterdam", "time", "UTC"),
         ("n/a", "time", ""),
     ],
 )

@@ -11,7 +11,7 @@ import shutil
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -32,9 +32,9 @@ KILL_FIRST = "1000"
 PROGRESS_S = 0.1
 
 
-def _session_of(task: ImportTask) -> Session:
+def _session_of(task: ImportTask, dialect: str) -> Session:
     session = TransferSession(
-        task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect="2020"
+        task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect=dialect
     )
     session.set_login_options(forwarded=task.configuration)
     return session
@@ -89,12 +89,14 @@ def _outcome_of(task: ImportTask) -> Event:
     report = _ProgressPrinter().report
     try:
         with (
-            _session_of(task) as session,
+            _session_of(task, "2020") as session,
+            closing(_session_of(task, "current")) as unit_session,
             open_import(
                 {task.name: Path(task.path)},
                 ImportOptions.from_json(task.options),
                 session.time_zone,
                 session,
+                unit_session=unit_session,
                 skip_bad=task.skip_bad,
                 on_progress=partial(report, "reading"),
                 unpacked_max_bytes=task.unpacked_max_bytes,

@@ -144,11 +144,11 @@ function previewOf({ file, format, rows, devices, first, last, notes, preview },
   ].filter(Boolean);
 }
 
-function resultOf({ points, bad, first_bad: firstBad, expired }, layout, form) {
+function resultOf({ points, bad, first_bad: firstBad, expired, unit_note: unitNote }, layout, form) {
   const series = (layout.preview.columns ?? []).filter((name) => name.startsWith("root.")).slice(0, SERIES_SHOWN);
   const left = bad ? [`Left out: ${counted(bad, "row")}, such as ${firstBad}`] : [];
   return [
     h("p", { class: "card fine", role: "status" }, `${counted(points, "point")} imported. `, h("a", { href: address("data", [...series.map((path) => ["series", path]), ["below", !series.length && (layout.below || layout.prefix)]]) }, "Show the chart")),
-    ...[...left, ...expired].map((text) => h("p", { class: "note" }, form.explain(text))),
+    ...[...left, ...expired, unitNote].filter(Boolean).map((text) => h("p", { class: "note" }, form.explain(text))),
   ];
 }

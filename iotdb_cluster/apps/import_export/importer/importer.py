@@ -13,9 +13,11 @@ from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.plausibility import check_repeats, check_times
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, all_rows
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
+from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_table
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Table, UnreadableRow, ignore_row, sample_of
+from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import note_on_repeats, summarise
 from iotdb_cluster.apps.import_export.importer.survey import Survey
@@ -83,6 +85,7 @@ class ImportJob:
     """Files that are ready for `loader.load`, unless there is a refusal."""
 
     directory: Path
+    units: SeriesUnits
     layouts: list[Layout] = field(default_factory=list)
     """One for each file. After a refusal, they have what was found until then."""
     plan: Plan | None = None
@@ -101,6 +104,7 @@ def open_import(
     zone: str,
     session: Session | None,
     *,
+    unit_session: Session | None = None,
     skip_bad: bool = False,
     on_progress: Callable[[Progress], None] = lambda at: None,
     unpacked_max_bytes: int = UNPACKED_MAX_BYTES,
@@ -109,9 +113,10 @@ def open_import(
 
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
+    `unit_session` is of the same user, in the current dialect. Without it, units are neither looked up nor stored.
     """
     with temporary_directory("iotdb-import-") as directory:
-        job = ImportJob(Path(directory))
+        job = ImportJob(Path(directory), SeriesUnits(unit_session))
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
         planner = _Planner(job, session, on_progress, skip_bad=skip_bad)
         try:
@@ -165,6 +170,10 @@ class _Planner:
             self._show(plan)
         for survey in plan.surveys:
             check_times(survey, options)
+            if survey.rows and survey.reader.times.is_local:
+                per_second = self._precision.per_second
+                check_zone(survey.reader.layout, survey.first // per_second, survey.last // per_second)
+        self._job.units.check(plan.surveys, self._job.layouts)
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)

@@ -104,6 +104,12 @@ class Layout(ImportOptions):
     """A time that the lines above the headings state. It may be the start of a measurement."""
     zone_above: str = ""
     """The time zone that the lines above the headings state, as they spell it."""
+    zone_mentions: Sequence[str] = ()
+    """What the file says about its zone, if neither that nor an option has chosen `time_zone`."""
+    date_form_above: str = ""
+    """The form of dates that the lines above the headings state, such as `dd.mm.yyyy`."""
+    units: Sequence[str] = ()
+    """The cells of the row of units, by the position of their column."""
     has_only_clock: bool = False
     """The time column has times of day, and `start_time` has the date of the first one."""
     rows: int = 0
@@ -130,6 +136,9 @@ class Layout(ImportOptions):
     def has_quotes(self) -> bool:
         """True if quotes keep a separator or a line break inside a cell."""
         return self.form not in (TOOL, IOTDB)
+
+    def unit_at(self, place: int) -> str:
+        return self.units[place] if place < len(self.units) else ""
 
     def place_of(self, name: str, option: str) -> int:
         """The position of a column that an option names; raises `ValueRefused`."""

@@ -54,6 +54,8 @@ class ImportResult:
     """For each time to live, what it has refused."""
     first_bad: str = ""
     """The number and the reason of the first bad row. The cluster may refuse lines of line protocol."""
+    unit_note: str = ""
+    """Why the units of the files were not stored. The points are written all the same."""
 
 
 class StateFile:
@@ -131,6 +133,7 @@ def load(
                 if state_file:
                     state_file.keep(state)
             on_progress(Progress(done, total, read, state.points))
+    unit_note = job.units.store()
     if state_file:
         state_file.remove()
     texts = []
@@ -140,7 +143,7 @@ def load(
             f"not written: {counted(count, 'row')}, from {first} to {last}. {reason}; then import the file again"
         )
     replaced = _replaced(job.plan, state.expired, job.directory) + job.repeated_in_lines
-    return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first)
+    return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first, unit_note)
 
 
 def _parts(

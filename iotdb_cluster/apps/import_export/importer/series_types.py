@@ -224,12 +224,16 @@ def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
     )
 
 
-def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType]:
+def paths_to_list(series: set[str]) -> list[str]:
+    """A few paths that all of these series are below."""
     devices = sorted({split_series(each)[0] for each in series})
+    return devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
+
+
+def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType]:
     wanted = {path_text(each): each for each in series}
     found: dict[str, DataType] = {}
-    asked = devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
-    for above in asked:
+    for above in paths_to_list(series):
         with session.query(f"SHOW TIMESERIES {path_text(above)}") as result:
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
             found |= {wanted[row[path]]: STORED_AS[row[name]] for row in result if row[path] in wanted}

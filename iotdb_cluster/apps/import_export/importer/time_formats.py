@@ -28,6 +28,8 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
+from iotdb_cluster.apps.import_export.importer.stated_orders import stated_order
+from iotdb_cluster.apps.import_export.importer.stated_zones import UNCLEAR_ZONES, mentions_in
 from iotdb_cluster.apps.import_export.importer.time_columns import (
     COMPACT_CLOCK_NAME,
     LOOKED_AT,
@@ -51,9 +53,7 @@ _ELAPSED_UNIT = re.compile(
     r"|(?P<h>h|hrs?|hours?))(?![^\W_])",
     re.IGNORECASE,
 )
-_WRITTEN_ORDER = {"dmy": r"dd\W?mm\W?(yy|jj)", "mdy": r"mm\W?dd\W?yy", "ymd": r"yy\W?mm\W?dd"}
 _OFFSET = re.compile(r"(?<![a-z])(?:UTC|GMT)(?![a-z])(?: ?([-+−]) ?(\d\d?)(?::?(\d\d))?)?", re.IGNORECASE)
-_UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
 
 
 def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: str) -> None:
@@ -62,9 +62,8 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     places = given or time_places(layout, sample)
     layout.time_columns = [layout.name_of(place) for place in places]
     heading = " ".join(layout.headings[place] for place in places)
-    layout.time_zone = normalised(
-        layout.time_zone or _zone_in(heading, _exact_zone(layout.zone_above) or zone, layout.file)
-    )
+    description = " ".join([heading, *filter(None, map(layout.unit_at, places))])
+    _find_zone(layout, description, zone)
     if not given and sample:
         _check_only_time(layout, places, sample)
     if any(
@@ -95,9 +94,9 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
         layout.time_format = EXCEL if are_excel_days(numbers, heading) else unit_of(numbers[0])
         return
     pieces = (as_texts(time_cells(layout, batch.columns)) for batch in table.batches(ignore_row))
-    written = (order for order, pattern in _WRITTEN_ORDER.items() if re.search(pattern, heading, re.IGNORECASE))
+    stated = stated_order(description, texts) or stated_order(layout.date_form_above, texts)
     try:
-        layout.time_format = next(written, "") or order_of(pieces)
+        layout.time_format = stated or order_of(pieces)
     except ValueRefused as error:
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
 
@@ -138,6 +137,15 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
     if layout.has_only_clock and len(steps) > 1:
         steps = likely_steps(steps)
     return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
+
+
+def _find_zone(layout: Layout, description: str, default: str) -> None:
+    """Choose the zone: by the option, the `description` of the time columns, a label above the table, or by default."""
+    labelled = _exact_zone(layout.zone_above)
+    chosen = layout.time_zone or _zone_in(description, labelled or default, layout.file) or labelled
+    layout.time_zone = normalised(chosen or default)
+    mentions = [*layout.zone_mentions, *mentions_in([description]), layout.zone_above]
+    layout.zone_mentions = [] if chosen else list(filter(None, mentions))
 
 
 def _check_format(layout: Layout) -> None:
@@ -215,7 +223,7 @@ def _exact_zone(stated: str) -> str:
 
 
 def _zone_in(heading: str, default: str, file: str) -> str:
-    """The zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`."""
+    """The zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`; empty for none."""
     if found := _OFFSET.search(heading):
         return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
     for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):
@@ -223,9 +231,11 @@ def _zone_in(heading: str, default: str, file: str) -> str:
             return str(name)
     own = {datetime(datetime.now(UTC).year, month, 1, tzinfo=zone_of(default)).tzname() for month in (1, 7)}
     names = re.findall(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])", heading)
-    names = [name for name in names if name in ZONE_HOURS or name in _UNCLEAR_ZONES]
-    if not names or names[0] in own:
+    names = [name for name in names if name in ZONE_HOURS or name in UNCLEAR_ZONES]
+    if not names:
+        return ""
+    if names[0] in own:
         return default
-    if len(names) > 1 or names[0] in _UNCLEAR_ZONES:
+    if len(names) > 1 or names[0] in UNCLEAR_ZONES:
         raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
     return f"{ZONE_HOURS[names[0]]:+03}:00"

@@ -66,7 +66,8 @@ class Header:
     has_comments: bool = True
     above: frozenset[tuple[str, ...]] = field(default_factory=frozenset)
     """The lines above the data. Loggers write them again after a restart."""
-
+    descriptions: Sequence[Sequence[str]] = ()
+    """The lines between the headings and the data, which have units, types or serial numbers."""
     is_too_wide: bool = False
     """The separator gives a line more than `COLUMNS_MAX` cells, so nothing was looked for."""
 
@@ -174,9 +175,11 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
         names = next((line for line in lines if len(line.cells) > 1), None)
     data_line = names.last_number + 1 if names else rows[0].number if rows else 1
     after_names = [line for line in lines if line.number >= data_line] if rows else []
+    descriptions = []
     for line in after_names[:_UNIT_LINES_MAX]:
         if line.number >= rows[0].number or not _describes_columns(line.cells, rows[0].cells, anchor):
             break
+        descriptions.append(line.cells)
         data_line = line.last_number + 1
     headings = [re.sub(r"^#\s+", "", names.cells[0]), *names.cells[1:]] if names else [""] * width
     if separator == " ":
@@ -192,6 +195,7 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
         is_padded=names is not None and names.is_padded,
         has_comments=not any(_COMMENT.match(row.cells[0]) for row in rows[:1] if anchor),
         above=frozenset(_trimmed(line.cells) for line in lines if line.number < data_line),
+        descriptions=descriptions,
     )
     clean = sum(bool(_NUMBER.fullmatch(cell) or _DATE.fullmatch(cell)) for row in rows[:20] for cell in row.cells)
     return (len(headings) > 1, bool(fits and clean), clean, fits, len(headings)), header

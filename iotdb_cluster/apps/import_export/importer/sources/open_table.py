@@ -19,7 +19,10 @@ from iotdb_cluster.apps.import_export.importer.sources.parquet_table import Parq
 from iotdb_cluster.apps.import_export.importer.sources.table import Table
 from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
+from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
+from iotdb_cluster.apps.import_export.importer.stated_zones import mentions_in
 from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
+from iotdb_cluster.apps.import_export.importer.unit_names import units_among
 from iotdb_cluster.errors import ValueRefused
 
 CSV, JSON = "CSV", "JSON"
@@ -66,9 +69,12 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
     if is_json:
         header = Header(",", 1, header.headings, 2, has_comments=False)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
-    lines_above = head[: max(0, header.line - 1)]
+    lines_above = head[: (header.line or header.data_line) - 1]
     layout.time_above = time_above(lines_above)
     layout.zone_above = zone_above(lines_above)
+    layout.zone_mentions = mentions_in(lines_above)
+    layout.date_form_above = date_form_in(lines_above)
+    layout.units = units_among(header.descriptions)
     if header.separator == " ":
         path = rewritten(
             path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)

@@ -3,7 +3,7 @@
 import codecs
 import re
 from collections.abc import Callable, Iterator
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
@@ -23,6 +23,9 @@ _MARKS = {
 _NOT_WESTERN = re.compile(rb"[\x80-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
 """Words of Western languages have few special letters in a row, and cp1252 lacks five bytes."""
 _CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
+_HEADER = re.compile(rb'(?:(?!\0*+"?\d)[^\n]*+\n){1,400}+\0*+(?="?\d)')
+"""The lines above the first one that begins with a digit."""
+_PADDING = re.compile(rb"(?<!\0)\0++(?=[\r\n])|(?<=\n)\0++")
 _STRING_OR_LEADING_MARK = re.compile(rb'("[^"]*+")|(?<![^\n])(?:\xef\xbb\xbf)+')
 _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 
@@ -34,6 +37,8 @@ def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
     layout.encoding = _known(layout.encoding) if layout.encoding else _encoding_of(path, head, layout.file)
     if layout.encoding != UTF_8 or (b"\r" in head and b"\n" not in head):
         path = spool.write(_decoded(path, layout))
+    if b"\0" in head:
+        path = _with_unpadded_header(path, spool)
     if _has_inner_marks(path):
         path = rewritten(path, spool, lambda lines: _STRING_OR_LEADING_MARK.sub(rb"\1", lines))
     return _without_lines(path, layout.skip_lines, spool) if layout.skip_lines else path
@@ -43,6 +48,19 @@ def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Pat
     """A copy in which `change` was applied to runs of whole lines."""
     with path.open("rb") as file:
         return spool.write(change(chunk + file.readline(CHUNK_BYTES)) for chunk in chunks_of(file))
+
+
+def _unpadded(head: bytes) -> bytes:
+    """Some loggers fill their header up with zero bytes. In a row, such bytes stay: they show that it is damaged."""
+    header = _HEADER.match(head)
+    return head if header is None else _PADDING.sub(b"", header[0]) + head[header.end() :]
+
+
+def _with_unpadded_header(path: Path, spool: Spool) -> Path:
+    with path.open("rb") as file:
+        head = file.read(HEAD_BYTES)
+        unpadded = _unpadded(head)
+        return path if unpadded == head else spool.write(chain([unpadded], chunks_of(file)))
 
 
 def _has_inner_marks(path: Path) -> bool:
@@ -66,7 +84,8 @@ def _encoding_of(path: Path, head: bytes, name: str) -> str:
     for encoding, high, low in (("utf-16-le", head[1::2], head[::2]), ("utf-16-be", head[::2], head[1::2])):
         if high.count(0) > 0.7 * len(high) and len(_CONTROL.findall(low)) < 0.01 * len(low):
             return encoding
-    if len(_CONTROL.findall(head, 0, 1024)) > len(head[:1024]) // 50 + 1:
+    beginning = _unpadded(head)[:1024]
+    if len(_CONTROL.findall(beginning)) > len(beginning) // 50 + 1:
         raise ValueRefused(
             f"{name}: is none of CSV, JSON, line protocol, .xlsx and Parquet, and no gzip or zip archive of them"
         )

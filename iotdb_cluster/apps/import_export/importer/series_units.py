@@ -1,0 +1,119 @@
+"""Keeps the units that files state in the attribute `unit` of their series, so that no series mixes two of them."""
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
+from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
+from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RowsRefused, ValueRefused
+from iotdb_cluster.sql.names import path_text, quoted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.paths import stored_path
+
+_NUMBERS = ("INT32", "INT64", "FLOAT", "DOUBLE")
+_STATEMENTS_OF_BATCH = 100
+
+
+class _Statement(NamedTuple):
+    """A unit, and the file that states it."""
+
+    unit: str
+    layout: Layout
+
+
+class SeriesUnits:
+    """The units of one import. A unit that a series has is never replaced.
+
+    Two well-known units that differ, such as °C and °F, refuse the import. Other spellings only get a note, because
+    they may mean the same.
+    """
+
+    def __init__(self, session: Session | None) -> None:
+        """Only a session in the current dialect lists attributes. It is not used unless a file states a unit."""
+        self._session = session
+        self._new: dict[str, str] = {}
+        """By series: the units that the cluster lacks."""
+
+    def check(self, surveys: Sequence[Survey], layouts: Sequence[Layout]) -> None:
+        """Compare the units of the files with each other, and with the stored ones. Raises `ValueRefused`."""
+        stated = [
+            (series, _Statement(unit, layout))
+            for survey, layout in zip(surveys, layouts, strict=False)
+            for series, unit in _units_of(survey)
+        ]
+        stored = self._stored_units({series for series, _ in stated})
+        first: dict[str, _Statement] = {}
+        noted: set[tuple[str, str]] = set()
+        for series, statement in stated:
+            earlier = first.setdefault(series, statement)
+            known = stored.get(series, earlier.unit)
+            if are_same(statement.unit, known):
+                continue
+            source = "the series has" if series in stored else f"{earlier.layout.file} has"
+            conflict = f"{path_text(series)} is in '{shown(statement.unit)}' here, but {source} '{shown(known)}'"
+            if are_different(statement.unit, known):
+                raise ValueRefused(
+                    f"{statement.layout.file}: {conflict}. {_remedy(series, is_stored=series in stored)}"
+                )
+            if (statement.unit, known) not in noted:
+                noted.add((statement.unit, known))
+                statement.layout.notes.append(f"{conflict}. That unit stays, and the numbers are not converted")
+        self._new = {series: statement.unit for series, statement in first.items() if series not in stored}
+
+    def store(self) -> str:
+        """Give the written series their units. Returns a note if that was refused, as for a collector's account."""
+        statements = [
+            f"ALTER TIMESERIES {path_text(series)} ADD ATTRIBUTES unit={quoted(unit)}"
+            for series, unit in self._new.items()
+        ]
+        errors = []
+        for start in range(0, len(statements), _STATEMENTS_OF_BATCH):
+            try:
+                if self._session is not None:
+                    self._session.execute_batch(statements[start : start + _STATEMENTS_OF_BATCH])
+            except RowsRefused as refused:
+                errors += refused.errors.values()
+        return f"{counted(len(errors), 'unit')} could not be stored: {errors[0].message}" if errors else ""
+
+    def _stored_units(self, series: set[str]) -> dict[str, str]:
+        found: dict[str, str] = {}
+        if self._session is None:
+            return found
+        for above in paths_to_list(series):
+            with self._session.query(f"SHOW TIMESERIES {path_text(above)}.**") as result:
+                path, attributes = result.columns.index("Timeseries"), result.columns.index("Attributes")
+                for row in result:
+                    if unit := json.loads(row[attributes] or "{}").get("unit"):
+                        found[stored_path(row[path])] = unit
+        return found
+
+
+def _units_of(survey: Survey) -> Iterator[tuple[str, str]]:
+    """Each series of numbers with its unit: that in its cells, as in `20.5 °C`, or that in the row of units."""
+    reader = survey.reader
+    for column, found in survey.columns.items():
+        in_row = reader.layout.unit_at(column.place)
+        in_cells = bare_unit(found.units[0]) if len(found.units) == 1 else ""
+        if not in_row and not in_cells:
+            continue
+        readings = reader.readings[column]
+        for key, at, kinds in zip(reader.keys, readings.of_key, survey.kinds(column), strict=True):
+            reading = readings.distinct[at]
+            if (
+                reading
+                and kinds
+                and reading.type_name in _NUMBERS
+                and (unit := in_cells if reading.has_unit else in_row)
+            ):
+                yield column.series_of(key), unit
+
+
+def _remedy(series: str, *, is_stored: bool) -> str:
+    remedy = "Convert the numbers, or pass another --prefix, or --skip-column"
+    if not is_stored:
+        return remedy
+    return f"{remedy}. If the stored unit is wrong, run ALTER TIMESERIES {path_text(series)} DROP unit"

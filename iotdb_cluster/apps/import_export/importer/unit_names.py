@@ -1,0 +1,63 @@
+"""Recognises the row of units of a file, and compares the spellings of units."""
+
+import re
+import unicodedata
+from collections.abc import Sequence
+
+_LABEL = re.compile(r"[#/ ]*(?:units?|einheit(?:en)?|unités?)\W*", re.IGNORECASE)
+_NO_UNIT = re.compile(r"[-–_/. ]*|n/?a|none|unitless|TS|RN", re.IGNORECASE)
+"""Campbell's loggers write TS and RN below the time and the number of a row."""
+_UNIT_MAX_CHARACTERS = 40
+
+_SPELLINGS = (
+    (r"(?i)^(?:deg(?:rees?)?[ ._]*|[o*]|° )(?=[CF]$)", "°"),
+    (r"(?i)^(?:degrees? )?celsius$", "°C"),
+    (r"(?i)^(?:degrees? )?fahrenheit$", "°F"),
+    (r"(?i)^volts?$", "V"),
+    (r"^mbar$", "hPa"),
+    (r"^kph$", "km/h"),
+    (r"[\^ ]", ""),
+    (r"^u(?=[gmsSAV])", "μ"),
+    (r"\bl\b", "L"),
+)
+_SIMPLE = r"(?:[μmcdhkMG]?(?:Wh|W|VA|V|A|Hz|Pa|bar|m[23]?|g|s|L|S|J|N)|min|h|ft|in)"
+_KNOWN = re.compile(rf"°[CF]|K|%|pp[mb]|psi|inHg|mmHg|mph|rpm|lx|{_SIMPLE}(?:/{_SIMPLE})?")
+_OF_TIME = re.compile(r"UTC|GMT|dd\W?mm|mm\W?dd", re.IGNORECASE)
+
+
+def units_among(rows: Sequence[Sequence[str]]) -> list[str]:
+    """For each column, its cell in the row of units. `rows` lie between the headings and the data.
+
+    Other such rows have types, names or serial numbers. The row of units has a label, or a well-known unit.
+    """
+    for row in rows:
+        cells = [bare_unit(cell) for cell in row]
+        if _LABEL.fullmatch(row[0]) or any(_is_known(cell) or _OF_TIME.search(cell) for cell in cells):
+            return ["" if _NO_UNIT.fullmatch(cell) or _LABEL.fullmatch(cell) else cell for cell in cells]
+    return []
+
+
+def are_same(unit: str, other: str) -> bool:
+    return _standard(unit) == _standard(other)
+
+
+def are_different(unit: str, other: str) -> bool:
+    """True only for well-known units. `rel. %` and `%RH` are neither known to be the same nor to be different."""
+    return _is_known(unit) and _is_known(other) and not are_same(unit, other)
+
+
+def bare_unit(cell: str) -> str:
+    """The unit in a cell, without its brackets. Empty for a string that cannot be one."""
+    bare = re.sub(r"^\[(.*)\]$|^\(([^()]*)\)$", r"\1\2", cell.strip()).strip()
+    return bare if len(bare) <= _UNIT_MAX_CHARACTERS and bare.isprintable() else ""
+
+
+def _is_known(unit: str) -> bool:
+    return _KNOWN.fullmatch(_standard(unit)) is not None
+
+
+def _standard(unit: str) -> str:
+    text = unicodedata.normalize("NFKC", bare_unit(unit).replace("º", "°"))
+    for pattern, replacement in _SPELLINGS:
+        text = re.sub(pattern, replacement, text)
+    return text
