@@ -34,7 +34,7 @@ install_programs() { # PROGRAM=DEBIAN_PACKAGE...; the path of a file may stand f
 install_all() { # MORE_PROGRAMS...; the Python packages are installed meanwhile.
   install_programs thrift=thrift-compiler chromium=chromium influx=influxdb-client promtool=prometheus \
     javac=default-jdk-headless mvn=maven curl=curl mosquitto_passwd=mosquitto psql=postgresql-client \
-    systemd-analyze=systemd node=nodejs npm=npm strace=strace "$@" &
+    systemd-analyze=systemd node=nodejs npm=npm strace=strace nginx=nginx-light "$@" &
   local programs=$! status=0
   # Each target installs its further extras itself. With all of them here, a missing one would go unnoticed.
   make .venv/.has-test || status=1

@@ -47,6 +47,17 @@ def browser_of(method: str, headers: Mapping[str, str], own_names: Collection[st
     return Browser(_sender_of(headers, hosts), foreign_name)
 
 
+def refusal_of_other_page(headers: Mapping[str, str]) -> str:
+    """Over plain HTTP, the console's own requests look like those of another site if a proxy replaces `Host`."""
+    text = f"requests from pages of other sites are refused (Origin: {headers.get('origin')})"
+    if "sec-fetch-site" in headers:
+        return text
+    return (
+        f"{text}. If this is the console behind a proxy, the proxy must pass on the header Host with its port, and "
+        f"not send '{headers.get('host')}'. For nginx, add: proxy_set_header Host $http_host;"
+    )
+
+
 def _is_browser(method: str, headers: Mapping[str, str]) -> bool:
     if "origin" in headers or "sec-fetch-site" in headers:
         return True

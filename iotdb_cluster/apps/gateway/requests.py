@@ -20,7 +20,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.types import Receive, Scope, Send
 
-from iotdb_cluster.apps.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of
+from iotdb_cluster.apps.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of, refusal_of_other_page
 from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.gateway.login_queue import LoginQueue
 from iotdb_cluster.apps.gateway.sessions import Account, Departure, PooledSession, Sessions
@@ -227,8 +227,7 @@ class Gateway:
         browser = browser_of(request.method, request.headers, self._own_names)
         try:
             if browser is not None and browser.sender is Sender.OTHER_PAGE:
-                text = f"requests from pages of other sites are refused (Origin: {request.headers.get('origin')})"
-                raise HttpRefused(HTTPStatus.FORBIDDEN, text)
+                raise HttpRefused(HTTPStatus.FORBIDDEN, refusal_of_other_page(request.headers))
             call = Call(request, await self._body(request, hold), self, hold, browser)
             async with self._logins.turn(call.client, call.claimed_account):
                 joined = await self._joined(handler, call) if isinstance(handler, JoinableHandler) else None

@@ -1,7 +1,9 @@
 """The web console in a real browser. Each test is one visit; `test_console_routes` has the details of the routes."""
 
+import csv
 import re
 import shutil
+import subprocess
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,13 +16,16 @@ from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_play
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
-from tests.apps.gateway.rig import Http, gateway
+from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.apps.standard_sql.port.rig import sql_port, write_works
 from tests.cli.outage_cases import OUTAGE_CASES
-from tests.nodes.rig import IP, RunningNode, new_nodes, one_node, running
+from tests.nodes.rig import IP, RunningNode, free_ports, new_nodes, one_node, running, wait_for
+from tests.project.pages import PROJECT, blocks_in
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 QUIET = ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+PROXY_NAME = "plant-proxy"
+"""The browser takes it for 127.0.0.1. Under such a name, it does not tell the site of a request, as in a plant."""
 
 pytestmark = [pytest.mark.process, pytest.mark.skipif(CHROMIUM is None, reason="needs chromium on the PATH")]
 
@@ -35,7 +40,10 @@ expect.set_options(timeout=DEADLINE_MS)
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     with sync_playwright() as playwright:
-        started = playwright.chromium.launch(executable_path=CHROMIUM, args=QUIET)
+        started = playwright.chromium.launch(
+            executable_path=CHROMIUM,
+            args=[*QUIET, "--no-proxy-server", f"--host-resolver-rules=MAP {PROXY_NAME} 127.0.0.1"],
+        )
         yield started
         started.close()
 
@@ -334,6 +342,102 @@ def test_held_values_are_steps_from_the_value_before_the_range_with_a_weighted_m
     expect(summary).to_have_text(["0", "200", "200", "200"])
     expect(page.get_by_role("status")).to_have_count(0)
     assert [True] * 4 == painted(page, 0)
+
+
+def downloaded(page: Page) -> list[list[str]]:
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download CSV").click()
+    with download.value.path().open(newline="") as file:
+        return list(csv.reader(file))[1:]
+
+
+def test_a_set_point_from_before_the_range_is_in_the_chart_and_in_the_download(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    oven, note = f"root.{database}.oven", 'a "b",\nc'
+    session.insert_row(oven, BEGIN - 24 * HOUR_MS, ["target"], [860.0])
+    session.insert_rows([(oven, BEGIN + 1_000, ["actual"], [855.5]), (oven, BEGIN + 2_000, ["note"], [note])])
+    hour = "&from=2023-11-14T22:13:20Z&to=2023-11-14T23:13:20Z"
+    page = visit(http, chart_of(oven, "target", "actual", "note") + hour, timezone_id="Europe/Berlin")
+    expect(page.locator(".panel .keys", has_text="target")).to_contain_text("last value 860, from 2023-11-13 23:13:20")
+    expect(page.locator(".zone")).to_have_text("Europe/Berlin")
+    times = [f"2023-11-14T23:13:{second}.000+01:00" for second in (20, 21, 22)]
+    assert [[times[0], "860", "", ""], [times[1], "", "855.5", ""], [times[2], "", "", note]] == downloaded(page)
+
+    page.get_by_label("Hold values of target").click()
+    page.get_by_label("Keep the choice for target").click()
+    expect(page).not_to_have_url(re.compile("join="))
+    other = visit(http, chart_of(oven, "target", "actual") + hour, timezone_id="Europe/Berlin")
+    expect(other.get_by_label("Hold values of target")).to_have_attribute("aria-pressed", "true")
+    expect(counts(other)).to_have_text(["0", "1"])
+    assert [[times[0], "860", ""], [times[1], "860", "855.5"]] == downloaded(other)
+    other.get_by_label("Hold values of target").click()
+    other.reload()
+    expect(counts(other)).to_have_text(["0", "1"])
+    expect(other.get_by_label("Hold values of target")).to_have_attribute("aria-pressed", "false")
+
+
+def test_a_new_tab_returns_to_the_last_view(visit: Visit, http: Http, machine: str) -> None:
+    page = visit(http, chart_of(machine, "oil", "pressure"))
+    expect(counts(page)).to_have_text(["6000", "6000"])
+    tab = page.context.new_page()
+    tab.goto(http.url)
+    expect(tab).to_have_title("oil, pressure – iotdb-cluster")
+    expect(tab).to_have_url(page.url)
+
+
+def test_a_finger_zooms_and_a_band_has_a_key(visit: Visit, http: Http, machine: str) -> None:
+    phone = {"viewport": {"width": 390, "height": 844}, "has_touch": True, "is_mobile": True}
+    page = visit(http, chart_of(machine, "oil", "state"), **phone)
+    expect(counts(page)).to_have_text(["6000", "6000"])
+    expect(page.locator(".band .states small")).to_have_text(["running", "fault"])
+    plot = page.locator(".u-over").first
+    plot.scroll_into_view_if_needed()
+    box = plot.bounding_box()
+    assert box is not None
+    touches = page.context.new_cdp_session(page)
+    for kind, share in (("touchStart", 0.25), ("touchMove", 0.5), ("touchMove", 0.75), ("touchEnd", None)):
+        points = [] if share is None else [{"x": box["x"] + share * box["width"], "y": box["y"] + 40}]
+        touches.send("Input.dispatchTouchEvent", {"type": kind, "touchPoints": points})
+    expect(counts(page).first).to_have_text(re.compile(r"^(29|30)\d\d$"))
+
+
+NGINX = """
+daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {{}}
+http {{
+  access_log off;
+  client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+  server {{
+    listen 127.0.0.1:{port};
+    location /plain/ {{ proxy_pass {url}/; }}
+    {location}
+  }}
+}}
+"""
+
+
+@pytest.mark.may_skip
+@pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed (Debian package nginx-light)")
+def test_behind_nginx_below_a_path(visit: Visit, http: Http, machine: str, tmp_path: Path) -> None:
+    (port,) = free_ports(1)
+    blocks = blocks_in((PROJECT / "docs/dashboards.md").read_text())
+    location = next(block.code for block in blocks if "proxy_pass" in block.code)
+    location = location.replace("http://127.0.0.1:18080", http.url)
+    (tmp_path / "nginx.conf").write_text(NGINX.format(port=port, url=http.url, location=location))
+    with subprocess.Popen(["nginx", "-p", tmp_path, "-c", "nginx.conf", "-e", "stderr"]) as nginx:
+        try:
+            wait_for((tmp_path / "nginx.pid").exists, "nginx listens")
+            proxy = Http(f"http://{PROXY_NAME}:{port}")
+            page = visit(proxy, "/db" + chart_of(machine, "oil"))
+            expect(counts(page)).to_have_text(["6000"])
+            assert 6_000 == len(downloaded(page))
+            page = visit(proxy, "/plain" + chart_of(machine, "oil"))
+            expect(page.locator(".plot")).to_contain_text("proxy_set_header Host $http_host;")
+            foreign = {**ROOT, "Origin": "http://other.example"}
+            assert 403 == Http(f"http://127.0.0.1:{port}").post("/db/api/sql", "SHOW DATABASES", headers=foreign).status
+        finally:
+            nginx.terminate()
 
 
 def test_no_value_holds_before_the_first_point_or_in_the_future(

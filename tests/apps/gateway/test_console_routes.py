@@ -70,6 +70,19 @@ def test_a_search_finds_every_word_in_any_case(http: Http, session: Session, dat
     assert [] == search("oven press")
 
 
+def test_a_search_takes_any_punctuation_for_any_other(http: Http, session: Session, database: str) -> None:
+    session.insert_row(f"root.{database}.hall3.m17", 1, ["TI_4711", "temp"], [1.5, 2.5])
+    session.insert_row(f"root.{database}.hall4.m17", 1, ["TI_47", "temp"], [1.5, 2.5])
+
+    def search(text: str) -> list[str]:
+        return names(http.get("/api/search", text=f"root.{database}. {text}").json)
+
+    assert ["hall3.m17.TI_4711"] == search("TI-4711") == search("ti 4711")
+    assert ["hall3.m17.temp", "hall3.m17.TI_4711"] == search("hall3/m17")
+    assert ["hall3.m17.temp"] == search("hall3*temp")
+    assert [] == search("TI-711")
+
+
 def test_a_search_finds_aliases_tags_and_attributes(http: Http, session: Session, database: str) -> None:
     device = f"root.{database}.plc"
     session.insert_row(device, 1, ["TT101", "TT102"], [1.5, 2.5])

@@ -17,6 +17,8 @@ PAGE_ROWS = 100
 TIMEOUT_MS = 20_000
 """Shorter than for queries, so that the tree soon shows why it is empty."""
 _CACHED_LABELS = 4_096
+_WORD = re.compile(r"[^\s*/]+")
+_INNER_PUNCTUATION = re.compile(r"(?<=[^\W_])[\W_]+(?=[^\W_])")
 _DIGITS = re.compile(r"[0-9]+")
 
 
@@ -47,16 +49,17 @@ def search(call: Call) -> Response:
     """GET `/api/search?text=&offset=`: the series that have every word of `text` in their path or labels, in any case.
 
     Labels are the alias and the values of tags and attributes. `labels` has those that contain a word which the path
-    lacks, so that the user sees why a series was found.
+    lacks, so that the user sees why a series was found. Blanks, `*` and `/` separate words. Other punctuation inside a
+    word stands for any, so `TI-4711` finds `TI_4711`.
     """
-    words = _folded(call.parameter("text")).split()
+    words = [_pattern_of(word) for word in _WORD.findall(_folded(call.parameter("text")))]
     matches: dict[str, list[str]] = {}
     # Only the current dialect lists labels.
     with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True) as session:
         for path, labels in _labelled_series(session):
             missing = _words_outside(path, words)
-            if all(any(word in _folded(label) for label in labels) for word in missing):
-                matches[path] = [label for label in labels if any(word in _folded(label) for word in missing)]
+            if all(any(word.search(_folded(label)) for label in labels) for word in missing):
+                matches[path] = [label for label in labels if any(word.search(_folded(label)) for word in missing)]
     paths = sorted(matches, key=lambda path: _natural(_folded(path)))
     page = [{"names": _names(path), "is_series": True, "labels": matches[path]} for path in paths[_page(call)]]
     return JSONResponse({"rows": page, "total": len(paths)})
@@ -81,11 +84,19 @@ def _labels_of(alias: str | None, tags: str | None, attributes: str | None) -> l
     return [name_of(alias), *values] if alias else values
 
 
-def _words_outside(path: str, words: list[str]) -> list[str]:
+def _pattern_of(word: str) -> re.Pattern[str]:
+    return re.compile(r"[\W_]+".join(map(re.escape, _INNER_PUNCTUATION.split(word))))
+
+
+def _words_outside(path: str, words: list[re.Pattern[str]]) -> list[re.Pattern[str]]:
     whole = _folded(path)
     # Every path begins with "root", which would match a search for "oo".
-    below_root = whole[len(ROOT) :]
-    return [word for word in words if word not in (whole if word.startswith(f"{ROOT}.") else below_root)]
+    return [word for word in words if not word.search(whole, len(ROOT)) and not _spans_root(word, whole)]
+
+
+def _spans_root(word: re.Pattern[str], path: str) -> bool:
+    found = word.match(path)
+    return found is not None and found.end() > len(ROOT)
 
 
 def _folded(text: str) -> str:

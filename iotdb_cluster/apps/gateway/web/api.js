@@ -8,27 +8,31 @@ export class RequestError extends Error {
   }
 }
 
-const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+export const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 const LOGIN = "/grafana/v1/login";
 const PER_MS = { ms: 1, us: 1e3, ns: 1e6 };
 let account = sessionStorage.getItem("account");
 let perMs = Number(sessionStorage.getItem("perMs") ?? 1);
 
 export const user = () => (account ? new TextDecoder().decode(Uint8Array.from(atob(account), (c) => c.charCodeAt(0))).split(":")[0] : null);
-export const checkLogin = () => request("GET", LOGIN);
 export const isLoginNeeded = async () => (await request("GET", "/api/login")).is_needed;
+
+// Several clusters may lie below the paths of one proxy, and share the storage of the browser. So each visit asks for the unit.
+export async function checkLogin() {
+  perMs = PER_MS[(await request("GET", LOGIN)).timestamp_precision];
+  sessionStorage.setItem("perMs", perMs);
+}
 
 export async function logIn(name, password) {
   const before = account;
   account = btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
   try {
-    perMs = PER_MS[(await checkLogin()).timestamp_precision];
+    await checkLogin();
   } catch (error) {
     account = before;
     throw error;
   }
   sessionStorage.setItem("account", account);
-  sessionStorage.setItem("perMs", perMs);
 }
 
 export function logOut() {
@@ -36,7 +40,7 @@ export function logOut() {
   sessionStorage.removeItem("account");
 }
 
-// A plain object as `body` is sent as JSON.
+// A plain object as `body` is sent as JSON. `path` starts at the console's own, which a proxy may have put below another.
 async function send(method, path, { parameters, body, dialect = "current", accept = "application/json", signal, keepalive } = {}) {
   const sentAccount = account;
   const headers = { Authorization: `Basic ${sentAccount}`, Accept: accept, "Time-Zone": ZONE, Sql: dialect };
@@ -44,7 +48,7 @@ async function send(method, path, { parameters, body, dialect = "current", accep
   if (isJson) headers["Content-Type"] = "application/json";
   let response;
   try {
-    response = await fetch(parameters ? `${path}?${new URLSearchParams(parameters)}` : path, { method, headers, signal, keepalive, body: isJson ? JSON.stringify(body) : body });
+    response = await fetch(parameters ? `.${path}?${new URLSearchParams(parameters)}` : `.${path}`, { method, headers, signal, keepalive, body: isJson ? JSON.stringify(body) : body });
   } catch (error) {
     if (isAbort(error)) throw error;
     throw new RequestError(0, { message: "The gateway does not respond." });
@@ -62,6 +66,7 @@ export const isAbort = (error) => error.name === "AbortError";
 async function json(response) {
   const body = await response.json().catch((error) => {
     if (isAbort(error)) throw error;
+    if (response.status === 413) throw new RequestError(413, { message: "A proxy refuses a request of this size. For nginx, raise client_max_body_size." });
     throw new RequestError(response.status, { message: `The response of the gateway is incomplete (HTTP status ${response.status}).` });
   });
   if (!response.ok || body.code > 200) throw new RequestError(response.status, body);
@@ -107,12 +112,18 @@ export const NUMERIC = new Set(["INT32", "INT64", "FLOAT", "DOUBLE"]);
 
 export const download = (sql, name, dialect) => saveResponse("/rest/v2/query", { body: { sql }, dialect }, name);
 
-// Saves a result as a CSV file. With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
-export async function saveResponse(path, options, name) {
+export const saveResponse = async (path, options, name) => saveFile(await csvOf(path, options), name);
+
+// A result as a Blob of CSV. With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
+export async function csvOf(path, options) {
   const response = await send("POST", path, { ...options, parameters: { ...options.parameters, guard: true }, accept: "text/csv" });
   if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
+  return response.blob();
+}
+
+export function saveFile(blob, name) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(await response.blob());
+  link.href = URL.createObjectURL(blob);
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);

@@ -4,7 +4,7 @@ import { pageName } from "./address.js";
 import { adminPage } from "./admin.js";
 import { checkLogin, isLoginNeeded, logIn, logOut, user } from "./api.js";
 import { clusterPage, watchCluster } from "./cluster.js";
-import { dataPage } from "./data.js";
+import { dataPage, forgetView } from "./data.js";
 import { h, icon, loading } from "./dom.js";
 import { forgetImport, importPage } from "./import.js";
 import { forgetStatements, sqlPage } from "./sql.js";
@@ -69,6 +69,7 @@ function leave(message) {
   logOut();
   forgetStatements();
   forgetTree();
+  forgetView();
   history.replaceState(null, "", `#${pageName()}`);
   showLogin(message);
 }

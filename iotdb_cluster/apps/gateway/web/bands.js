@@ -24,6 +24,12 @@ export class Bands {
     return this.stateColors.get(state);
   }
 
+  // The states that a band shows, each with its colour. A narrow run has no room for its name.
+  statesOf(track, range) {
+    const states = new Set(runsOf(track, range).map(({ state }) => state));
+    return [...states].map((state) => ({ text: String(state), color: this.stateColor(track, state) }));
+  }
+
   // The data, series and drawing hook of a band for uPlot.
   panel(track, range, font, textColor) {
     const draw = (plot) => {

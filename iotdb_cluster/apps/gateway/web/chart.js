@@ -4,9 +4,9 @@
 // A track has `label`, `color`, `times` in the cluster's unit, `values`, and the `outages` at which it breaks. A line may
 // have a `unit` and the `limits` of its axis, and a line of means has `least` and `greatest`.
 // A band has `isStates`, and a line of steps has `isHeld`. Both may have the value `before` their first point, and the
-// `last` time at which their value is known.
+// `last` time at which their value is known. Steps that are `isAssumed` only continue a value from the time `since`.
 
-import { toMs, toNs } from "./api.js";
+import { ZONE, toMs, toNs } from "./api.js";
 import { AUTOMATIC, limitedExtent, scaleOf } from "./axis.js";
 import { Bands, LEAST_STATE_WIDTH } from "./bands.js";
 import { h, number, time } from "./dom.js";
@@ -18,6 +18,9 @@ const LEAST_SHARE_OF_SAME_NAME = 0.02;
 // With this mode of uPlot.join, a gap in a line also covers the times that only other lines have.
 const NULL_EXPAND = 2;
 const DOTS_MAX = 60;
+const STATES_IN_KEY_MAX = 8;
+// A finger that moves less than so many pixels has tapped.
+const LEAST_SWIPE = 12;
 const BAND_HEIGHT = 26;
 const TIME_AXIS_HEIGHT = 40;
 const FONT = "12px system-ui, sans-serif";
@@ -96,15 +99,19 @@ export class Chart {
     const { range } = this.shown;
     const [{ isStates, isSampled }] = tracks;
     const keys = tracks.map((track) => h("span", {}, dot(track.color), track.label));
+    const assumed = tracks.filter(({ isAssumed }) => isAssumed).map(({ before, since }) => h("small", {}, `dashed: last value ${number(before)}, from ${time(toNs(since))}`));
+    const states = isStates ? this.bands.statesOf(tracks[0], range) : [];
     const units = new Set(tracks.map(({ unit }) => unit).filter(Boolean));
     const scale = isStates ? { range: [0, 1] } : scaleOf(tracks);
     const isCutOff = !isStates && "range" in scale && tracks.some(({ extent }) => extent.low < scale.range[0] || extent.high > scale.range[1]);
     const place = h("div", { class: isStates ? "panel band" : "panel" },
       h("div", { class: "head" },
         h("span", { class: "unit", style: { "min-width": `${indent}px` } }, isStates ? "" : [...units].join(", ")),
-        h("div", { class: "keys" }, keys,
+        h("div", { class: "keys" }, keys, assumed,
           isSampled && h("small", {}, "zoom in to see every change at its exact time"),
-          isCutOff && h("small", {}, "some values lie beyond the axis"))));
+          isCutOff && h("small", {}, "some values lie beyond the axis")),
+        states.length <= STATES_IN_KEY_MAX && h("div", { class: "states" }, states.map(({ color, text }) => h("small", {}, dot(color), text))),
+        !this.plots.length && h("small", { class: "zone", title: "The time zone of this browser" }, ZONE)));
     this.panels.append(place);
     const axis = { stroke: cssColor("--muted"), grid: { show: !isStates, stroke: cssColor("--line"), width: 1 }, ticks: { show: false }, font: FONT };
     // The marker of the cursor jumps to the nearest point, which may not be the one that holds.
@@ -130,6 +137,7 @@ export class Chart {
       },
     }, data, place);
     plot.over.addEventListener("mousemove", (event) => this.showTip(plot, tracks, event));
+    selectByTouch(plot);
     this.plots.push(plot);
   }
 
@@ -170,6 +178,22 @@ export class Chart {
     this.tip.style.left = `${Math.max(0, left > box.width / 2 ? left - this.tip.offsetWidth - 20 : Math.min(left + 20, box.width - this.tip.offsetWidth))}px`;
     this.tip.style.top = `${Math.max(0, Math.min(top - 20, box.height - this.tip.offsetHeight))}px`;
   }
+}
+
+// uPlot follows only the mouse. A vertical swipe scrolls the page, and the browser then cancels the pointer.
+function selectByTouch(plot) {
+  const { over } = plot;
+  let start = null;
+  const positionOf = (event) => Math.max(0, Math.min(over.clientWidth, event.clientX - over.getBoundingClientRect().left));
+  const select = (end, isFinal) => {
+    const width = Math.abs(end - start);
+    plot.setSelect({ left: Math.min(start, end), top: 0, width: width < LEAST_SWIPE ? 0 : width, height: over.clientHeight }, isFinal);
+    if (isFinal) start = null;
+  };
+  over.addEventListener("pointerdown", (event) => { if (event.pointerType === "touch" && event.isPrimary) start = positionOf(event); });
+  over.addEventListener("pointermove", (event) => start !== null && event.isPrimary && select(positionOf(event), false));
+  over.addEventListener("pointerup", (event) => start !== null && event.isPrimary && select(positionOf(event), true));
+  over.addEventListener("pointercancel", () => start !== null && select(start, true));
 }
 
 function nearest(sorted, value) {
@@ -237,7 +261,7 @@ function linePanel(tracks) {
     const dotted = new Set(!track.least && values.length <= DOTS_MAX ? track.pointSeconds : alone);
     const filter = (plot) => plot.data[0].flatMap((seconds, at) => (dotted.has(seconds) && seconds >= plot.scales.x.min && seconds <= plot.scales.x.max ? [at] : []));
     const paths = track.isHeld ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear();
-    series.push({ paths, stroke: track.color, width: 1.6, points: { show: false, size: 5, fill: track.color, filter } });
+    series.push({ paths, stroke: track.color, width: 1.6, dash: track.isAssumed ? [6, 6] : undefined, points: { show: false, size: 5, fill: track.color, filter } });
     if (!track.least) return table;
     // Without an outline, a spike within one window would be too faint to see.
     const outline = () => ({ paths, stroke: `${track.color}70`, width: 1, points: { show: false } });

@@ -1,12 +1,13 @@
 // Page "Data": the tree of series, and a chart of those that the address names.
 
 import { address, pageName, parameters, remember } from "./address.js";
-import { download, isAbort } from "./api.js";
+import { isAbort, run, user } from "./api.js";
 import { AUTOMATIC, isManual, limitsForm, limitsIn, limitsText } from "./axis.js";
 import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw } from "./dom.js";
+import { saveChart } from "./download.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
-import { countOf, describe, newestTime, trackOf, unitOf } from "./points.js";
+import { attributesOf, countOf, describe, newestTime, trackOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
 import { Tree } from "./tree.js";
 
@@ -18,9 +19,23 @@ const LEGEND_ROW_HEIGHT = 35;
 const HOUR = 36e5;
 const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
+// Several clusters may lie below the paths of one proxy.
+const LAST_VIEW = `last-view ${location.pathname}`;
+
+export const forgetView = () => localStorage.removeItem(LAST_VIEW);
+
+// The parameters of the view that this user had last, in any tab.
+function lastView() {
+  const [name, view] = JSON.parse(localStorage.getItem(LAST_VIEW) ?? "[]");
+  return new URLSearchParams(name === user() ? view : "");
+}
+
+// A choice in the address counts before the attribute `hold` of the series.
+const isAlwaysHeld = ({ attributes }) => attributes?.hold === "true";
+const isHeld = (series) => series.holdChoice ?? isAlwaysHeld(series);
 
 export function dataPage(place, signal) {
-  let shown = []; // {names, path, color, isHeld, limits}, and after a load `unit`, `summary` and `isLine`, or `error`
+  let shown = []; // {names, path, color, holdChoice, limits}, and after a load `attributes`, `summary`, `isLine` and `beginsEarlier`, or `error`
   let range = null;
   let isChosen = false; // The user chose the range. Otherwise it moves to where a new series has points.
   let isOneAxis = false;
@@ -40,7 +55,7 @@ export function dataPage(place, signal) {
   function add(names) {
     const path = sqlPath(names);
     const color = COLORS.find((each) => shown.every((series) => series.color !== each));
-    if (color && names.length > 1 && shown.every((series) => series.path !== path)) shown.push({ names, path, color, isHeld: false, limits: AUTOMATIC });
+    if (color && names.length > 1 && shown.every((series) => series.path !== path)) shown.push({ names, path, color, holdChoice: null, limits: AUTOMATIC });
   }
 
   function toggle(names) {
@@ -91,9 +106,11 @@ export function dataPage(place, signal) {
 
   function save(isStep) {
     const ends = range ? [["from", endText(range.from)], ["to", endText(range.to)]] : [];
-    const held = shown.filter(({ isHeld }) => isHeld).map(({ path }) => ["join", path]);
+    const held = shown.filter(({ holdChoice }) => holdChoice !== null).map(({ holdChoice, path }) => [holdChoice ? "join" : "line", path]);
     const axes = shown.filter(({ limits }) => isManual(limits)).map(({ limits, path }) => ["limits", limitsText(limits, path)]);
     remember("data", [...shown.map(({ path }) => ["series", path]), ...held, ...axes, ...ends, ["axis", isOneAxis && "one"]], isStep);
+    localStorage.setItem(LAST_VIEW, JSON.stringify([user(), shown.length ? String(parameters()) : ""]));
+    document.title = `${shown.map((series) => labelOf(series, shown)).join(", ") || "Data"} – iotdb-cluster`;
     bar.show(range);
   }
 
@@ -140,13 +157,16 @@ export function dataPage(place, signal) {
     const tracks = shown.flatMap((series, at) => (series.error ? [] : [{ ...results[at].value, color: series.color, label: labelOf(series, shown) }]));
     if (!tracks.length) throw shown[0].error;
     chart.show(tracks, ends, isOneAxis);
-    say(tracks.some(({ summary, isHeld, before }) => summary[0] || (isHeld && before !== null)) ? null : "There are no points in this range. “All” shows where they are.");
+    say(tracks.some((track) => track.summary[0] || (track.isHeld && !track.isAssumed && track.before !== null)) ? null : "There are no points in this range. “All” shows where they are.");
   }
 
   async function loadTrack(series, ends, current) {
-    const [track, unit] = await Promise.all([trackOf(series, ends, chart.width, current), series.unit ?? unitOf(series.names, current)]);
-    Object.assign(series, { unit, isLine: !track.isStates });
-    return { ...track, unit, limits: series.limits };
+    series.attributes ??= await attributesOf(series.names, current);
+    const track = await trackOf({ names: series.names, isHeld: isHeld(series) }, ends, chart.width, current);
+    const beginsInOutage = track.outages.some(({ from }) => from <= ends.from);
+    series.isLine = !track.isStates;
+    series.beginsEarlier = (track.before ?? null) !== null && !beginsInOutage && ends.from < Date.now();
+    return { ...track, unit: series.attributes.unit ?? "", limits: series.limits };
   }
 
   function optionButton(series, text, { title, isPressed, onclick }) {
@@ -154,9 +174,26 @@ export function dataPage(place, signal) {
   }
 
   function holdButton(series) {
-    const onclick = () => { series.isHeld = !series.isHeld; load({ isStep: true }); };
+    const onclick = () => { series.holdChoice = isHeld(series) === isAlwaysHeld(series) ? !isHeld(series) : null; load({ isStep: true }); };
     const title = "For a series that reports only changes: each value holds until the next point, and the mean is weighted by time";
-    return optionButton(series, "Hold values", { title, isPressed: series.isHeld, onclick });
+    return optionButton(series, "Hold values", { title, isPressed: isHeld(series), onclick });
+  }
+
+  // Stores the choice of "Hold values" for all users and views. That changes the series, so it takes a click of its own.
+  function keepButton(series) {
+    const onclick = async () => {
+      try {
+        await run(`ALTER TIMESERIES ${series.path} UPSERT ATTRIBUTES(hold='${isHeld(series)}')`, { signal });
+      } catch (error) {
+        if (!isAbort(error)) note.replaceChildren(failed(error));
+        return;
+      }
+      Object.assign(series, { attributes: null, holdChoice: null });
+      load();
+    };
+    const title = "Store this choice in the attribute “hold” of the series, for every user and view";
+    const differs = series.attributes && isHeld(series) !== isAlwaysHeld(series);
+    return differs && h("button", { class: "option", title, "aria-label": `Keep the choice for ${labelOf(series, shown)}`, onclick }, "Keep");
   }
 
   function axisButton(series) {
@@ -187,7 +224,7 @@ export function dataPage(place, signal) {
     const { names, color, summary = [], error } = series;
     return h("tr", {},
       h("td", {}, h("i", { class: "dot", style: { background: color } })),
-      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), holdButton(series), " ", series.isLine && axisButton(series)),
+      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), holdButton(series), " ", keepButton(series), " ", series.isLine && axisButton(series)),
       error ? h("td", { class: "problem", colSpan: 4 }, error.message) : [0, 1, 2, 3].map((at) => h("td", { class: "number", title: summary[at] }, number(summary[at]))),
       h("td", {}, h("button", { class: "quiet", title: "Remove", "aria-label": `Remove ${names.at(-1)}`, onclick: () => toggle(names) }, icon("close"))));
   }
@@ -209,7 +246,8 @@ export function dataPage(place, signal) {
 
   function saveCsv() {
     say("Downloading …");
-    download(statement(), `${shown[0].names.at(-1)}.csv`).then(() => say(null), (error) => note.replaceChildren(failed(error)));
+    const drawn = shown.filter(({ error }) => !error).map((series) => ({ ...series, isHeld: isHeld(series) }));
+    saveChart(drawn.length ? drawn : shown, chart.shown?.range ?? resolve(range), `${shown[0].names.at(-1)}.csv`).then(() => say(null), (error) => note.replaceChildren(failed(error)));
   }
 
   // A first visit shows a chart at once.
@@ -227,12 +265,13 @@ export function dataPage(place, signal) {
   }
 
   function followAddress() {
-    const given = parameters();
+    const given = parameters().size ? parameters() : lastView();
     shown = [];
     given.getAll("series").map(namesOf).forEach(add);
     shown.forEach(({ names }) => tree.reveal(names));
     for (const series of shown) {
-      series.isHeld = given.getAll("join").includes(series.path);
+      if (given.getAll("join").includes(series.path)) series.holdChoice = true;
+      if (given.getAll("line").includes(series.path)) series.holdChoice = false;
       series.limits = limitsIn(given.getAll("limits"), series.path);
     }
     const [from, to] = ["from", "to"].map((end) => parseEnd(given.get(end) ?? ""));

@@ -43,12 +43,13 @@ export async function newestTime(names, signal) {
 
 export const countOf = async (names, range, signal) => firstRow(await select(names, ["count"], within(range), { signal }))[0] ?? 0;
 
-// The attribute `unit` of a series. It is empty if there is none, or if the user may not see the schema.
-export async function unitOf(names, signal) {
+// The attributes of a series, such as `unit`. There are none if the user may not see the schema.
+export async function attributesOf(names, signal) {
   const result = await run(`SHOW TIMESERIES ${sqlPath(names)}`, { signal });
-  const attributes = result.columns[result.names.indexOf("Attributes")][0];
-  return JSON.parse(attributes ?? "null")?.unit ?? "";
+  return JSON.parse(result.columns[result.names.indexOf("Attributes")][0] ?? "{}");
 }
+
+export const unitOf = async (names, signal) => (await attributesOf(names, signal)).unit ?? "";
 
 // The usual interval of the newest points in milliseconds, or 0 if it is unknown.
 export async function newestInterval(names, signal) {
@@ -58,6 +59,7 @@ export async function newestInterval(names, signal) {
 
 // A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
 // With `isHeld`, each value holds until the next point. Such a track has no outages, and its mean is weighted by time.
+// A line without a point in the range `isAssumed`: it may be a set point, so it shows its last value before the range.
 export async function trackOf({ names, isHeld }, range, width, signal) {
   // The points beside the range tell the usual interval if the range has few points, and whether it begins in an outage.
   const [{ type, last }, earlier, later] = await Promise.all([
@@ -70,6 +72,9 @@ export async function trackOf({ names, isHeld }, range, width, signal) {
   const load = NUMERIC.has(type) ? lineOf : statesOf;
   const { stretches, step = 0, ...track } = await load({ names, type, isHeld, before }, range, width, signal);
   if (isHeld) return { ...track, isHeld, before, outages: [], last: Math.max(last, Date.now()) };
+  if (!track.isStates && !track.summary[0] && before !== null && range.from < Date.now()) {
+    return { ...track, isHeld: true, isAssumed: true, since: earlier.times[0], before, outages: [], last: Date.now() };
+  }
   const all = [...rawStretches(earlier).reverse(), ...stretches, ...rawStretches(later)];
   // A line ends with its last point anyway. A band would go on.
   const now = track.isStates && !later.times.length ? Date.now() : null;
