@@ -9,7 +9,7 @@ from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
 from iotdb_cluster.apps.import_export.importer.survey import Survey
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RowsRefused, ValueRefused
+from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
 from iotdb_cluster.sql.names import path_text, quoted
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
@@ -70,7 +70,7 @@ class SeriesUnits:
             f"ALTER TIMESERIES {path_text(series)} ADD ATTRIBUTES unit={quoted(unit)}"
             for series, unit in self._new.items()
         ]
-        errors = []
+        errors: list[RequestError] = []
         for start in range(0, len(statements), _STATEMENTS_OF_BATCH):
             try:
                 if self._session is not None:

@@ -48,7 +48,8 @@ def mentions_in(lines: Sequence[str]) -> list[str]:
         text = line[:_LINE_MAX_CHARACTERS].strip()
         # The zone of `Exported 2024-03-14 10:00 UTC` may be that of a server. A start is a time of the table.
         stated = text if "start" in text.lower() else _ZONE_OF_TIMESTAMP.sub("", text)
-        if _places_in(stated) or list(_verdicts(stated, [datetime.fromtimestamp(0, UTC)])):
+        verdicts_at_any_time = list(_verdicts(stated, [datetime.fromtimestamp(0, UTC)]))
+        if verdicts_at_any_time or _places_in(stated):
             found.append(printable(stated.replace("\t", " ")))
     return found[:_MENTIONS_MAX_COUNT]
 
