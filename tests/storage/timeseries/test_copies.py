@@ -137,6 +137,18 @@ def test_the_deletions_of_the_follower_stay_with_its_files():
     assert [4, 5] == absence.catch_up()
 
 
+def test_no_number_of_a_deletion_gets_another_meaning():
+    """The caches of readers name a file and the numbers of its deletions, and the file stays."""
+    absence = Absence()
+    for bench in (absence.leader, absence.follower):
+        bench.write(DeletePlan(5, DEVICES[0]), DeletePlan(10_000, DEVICES[1], 3))
+        bench.flush()
+    used = {deletion.number for deletion in absence.follower.store._manifest.deletions}
+    absence.miss(DeletePlan(10_000, DEVICES[2], 3))
+    assert [] == absence.catch_up()
+    assert max(used) < min(deletion.number for deletion in absence.follower.store._manifest.deletions)
+
+
 def test_expired_days_are_dropped_and_the_others_kept():
     absence = Absence()
     absence.miss(ExpirePlan("root.sg", 205))

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.periods import PeriodSummary, pair_up, sum_of
-from iotdb_cluster.types.plans import DeletePlan, ExpirePlan
+from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, ExpirePlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.conftest import Bench
@@ -112,6 +112,24 @@ def test_a_period_settles_after_a_round_without_a_change_and_complete_pages_are_
     assert [5] == read_in_a_round()
     monkeypatch.setattr(checksums_module.PeriodChecksums, "known", lambda *_: pytest.fail("a page was not skipped"))
     assert [] == read_in_a_round()
+
+
+@pytest.mark.parametrize(
+    ("change", "is_comparable"),
+    [
+        (lambda bench: bench.write(day(0, value=2)), True),
+        (lambda bench: (bench.write(day(0, value=2)), bench.flush()), False),
+        (lambda bench: bench.write(DeletePlan(5, DEVICES[0])), False),
+        (lambda bench: bench.write(WidenPlan(f"{DEVICES[0]}.s", DataType.INT64, WidenStep.FINISH, "")), False),
+        (lambda bench: bench.write(DeleteStorageGroupPlan("root.sg"), *SCHEMA), False),
+    ],
+    ids=["rows", "flush", "deletion", "widening", "drop"],
+)
+def test_only_rows_in_memory_may_come_between_the_two_looks_of_a_comparison(change, is_comparable):
+    bench = replica(1, days=1)
+    before = bench.store.history.present("root.sg")
+    change(bench)
+    assert is_comparable is bench.store.history.present("root.sg").has_only_got_rows_since(before)
 
 
 def test_late_rows_in_memory_leave_the_times_between_them_comparable():
