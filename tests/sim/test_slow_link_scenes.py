@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.clock import RequestProgress
 from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import FIRST_PAUSE_MS, GROWTH
-from iotdb_cluster.cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.errors import RequestError
@@ -194,15 +194,15 @@ def test_a_header_that_loses_its_group_again_waits_longer_but_still_takes_a_grou
 def play_slow_move(monkeypatch):
     """Each move takes far longer than its timeout, and than its allowance for its size."""
     aborted = []
-    abort = MoveController._abort
-    monkeypatch.setattr(MoveController, "_abort", lambda *arguments: aborted.append(abort(*arguments)))
+    abort = MovePlanner._abort
+    monkeypatch.setattr(MovePlanner, "_abort", lambda *arguments: aborted.append(abort(*arguments)))
     scene = LinkScene()
     scene.growing.moves = replace(scene.growing.moves, timeout_s=12)
     for node in scene.nodes:
         node.moves = scene.growing.moves
     scene.begin()
-    monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.move_files.PULL_BYTES", 100_000)
-    for number in range(8):
+    monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.move_files.PULL_BYTES", 50_000)
+    for number in range(6):
         assert scene.write_text(scene.header, 900_000, f"root.hall{number}") is None
     scene.sql("FLUSH")
     scene.limit(*scene.nodes)
@@ -220,6 +220,6 @@ def test_a_move_is_not_aborted_while_its_files_arrive(monkeypatch):
 
 @long
 def test_a_planted_bug_is_found_if_the_age_of_a_move_counts(monkeypatch):
-    monkeypatch.setattr(MoveController, "_is_copying", lambda *arguments: False)
+    monkeypatch.setattr(MovePlanner, "_is_copying", lambda *arguments: False)
     with pytest.raises(AssertionError, match="was aborted"):
         play_slow_move(monkeypatch)
