@@ -1,6 +1,8 @@
 """The schema knows the memory of its series, says where they are, and deletes them without a list."""
 
 import tracemalloc
+from contextlib import nullcontext
+from random import Random
 
 import pytest
 from hypothesis import given
@@ -8,6 +10,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.storage.timeseries.schema.crowds import crowds
 from iotdb_cluster.storage.timeseries.schema.file import decode_schema, encode_changes, frozen_schema
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.paths import ROOT, is_prefix, series_path, split_series
@@ -105,3 +108,43 @@ def check_deletion(tree, pattern, buckets):
     gone = {path for path in matches if not buckets or bucket_of(split_series(path)[0]) in buckets}
     assert bool(gone) == tree.remove_series(pattern, buckets)
     assert before - gone == all_series(tree)
+
+
+WIDE = fields(*[f"f{number}" for number in range(30)])
+
+
+def arrivals(device_count, *, is_shuffled, is_one_by_one):
+    """Each device gets the same fields: all in one row, or one in each round, as if it reported only changes."""
+    orders = {
+        f"{DATABASE}.d{number}": Random(number * is_shuffled).sample(WIDE, len(WIDE)) for number in range(device_count)
+    }
+    if not is_one_by_one:
+        return [(device, tuple(order)) for device, order in orders.items()]
+    return [(device, (order[turn],)) for turn in range(len(WIDE)) for device, order in orders.items()]
+
+
+@pytest.mark.parametrize("is_one_by_one", [False, True])
+def test_the_order_in_which_fields_arrive_costs_at_most_twice_the_memory(is_one_by_one):
+    in_order = tree_of(arrivals(40, is_shuffled=False, is_one_by_one=is_one_by_one))
+    shuffled = tree_of(arrivals(40, is_shuffled=True, is_one_by_one=is_one_by_one))
+    for tree in (shuffled, decode_schema(encode_changes(frozen_schema(shuffled)), "schema")):
+        assert 1 == len({device.template for device in tree.devices.values()})
+        assert tree.size_bytes <= 2 * in_order.size_bytes
+
+
+@pytest.mark.parametrize("is_one_by_one", [False, True])
+@pytest.mark.parametrize("options", [{}, {"in_runs": True}, {"in_runs": True, "joins_devices": True}])
+def test_devices_that_share_a_template_are_listed_in_their_own_order(is_one_by_one, options):
+    creations = arrivals(4, is_shuffled=True, is_one_by_one=is_one_by_one)
+    tree = tree_of(creations)
+    tree.remove_series(Pattern.parse(f"{DATABASE}.*.f7"))
+    tree.change_properties(f"{DATABASE}.d1.f3", (("note", "x"),))
+    tree.change_properties(f"{DATABASE}.d1.f3", ())
+    expected = [series_path(device, each.name) for device, own in creations for each in own if each.name != "f7"]
+    listing = Listing(f"{DATABASE}.**", False, Kind.SERIES, in_creation_order=True, **options)
+    for each in (tree, decode_schema(encode_changes(frozen_schema(tree)), "schema")):
+        paths = []
+        for row in listed(each, nullcontext(), DATABASE, listing):
+            of_run = [series_path(device, one.name) for device in (row.path, *row.more_devices) for one in row.run]
+            paths += of_run or [row.path]
+        assert expected == paths

@@ -17,10 +17,10 @@ class SimilarLeaves:
 
     @cached_property
     def were_created_in_turn(self) -> bool:
-        """True if they were created one whole device after the other, with no other series in between."""
+        """True if whole devices were created one after the other, in the order of the template, and nothing between."""
         width, first = len(self.created[0]), self.created[0][0]
-        ends = range(first + width - 1, first + width * len(self.created), width)
-        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
+        starts = range(first, first + width * len(self.created), width)
+        return all(own == range(start, start + width) for own, start in zip(self.created, starts, strict=True))
 
 
 class Branch:

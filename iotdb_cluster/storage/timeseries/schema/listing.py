@@ -16,6 +16,7 @@ from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of, schema_of
 from iotdb_cluster.types.hash_order import in_hash_order
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
@@ -23,6 +24,7 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 HASH_ORDER_MAX = 1_000
 """A node with more children lists them in the order of creation, so that the first ones are found without a sort."""
 
+_CACHED_RUNS = 1_024
 _CACHED_TEMPLATES = 4_096
 _CHILDREN_AT_ONCE = 1_024
 _JOINED_SERIES = 4_096
@@ -105,9 +107,9 @@ class _Matches:
 
     def __init__(self, template: Template, places: Places) -> None:
         self._template = template
-        self._runs: dict[tuple[int, int], tuple[Measurement, ...]] = {}
+        self._runs: BoundedCache[tuple[str, ...], tuple[Measurement, ...]] = BoundedCache(_CACHED_RUNS)
         self.names: Collection[str] = template.measurements
-        """In the order of creation."""
+        """In the order of the template."""
         if not places.matches_all_below:
             last = places.last_name
             aliased = None if last in template.measurements else template.aliases.get(last)
@@ -116,7 +118,7 @@ class _Matches:
             }
 
     @cached_property
-    def in_creation_order(self) -> tuple[Measurement, ...]:
+    def in_template_order(self) -> tuple[Measurement, ...]:
         return tuple([self._template.measurements[name] for name in self.names])
 
     @cached_property
@@ -132,13 +134,34 @@ class _Matches:
         """
         if not self.names:
             return
-        if created[-1] - created[0] < len(created):
-            yield created[0], self.in_creation_order
+        if isinstance(created, range):
+            yield created[0], self.in_template_order
             return
-        own = [created[self._template.positions[name]] for name in self.names]
+        names = self.in_creation_order(created)
+        if max(created) - min(created) < len(created):
+            yield min(created), self._run_of(names)
+            return
+        own = [created[self._template.positions[name]] for name in names]
         gaps = [at for at in range(1, len(own)) if own[at] != own[at - 1] + 1]
         for low, high in pairwise([0, *gaps, len(own)]):
-            yield own[low], self._runs.setdefault((low, high), self.in_creation_order[low:high])
+            yield own[low], self._run_of(names[low:high])
+
+    def in_creation_order(self, created: Sequence[int]) -> tuple[str, ...]:
+        """The names, for a device whose series have these positions."""
+        if isinstance(created, range):
+            return tuple(self.names)
+        positions = self._template.positions
+        return tuple(sorted(self.names, key=lambda name: created[positions[name]]))
+
+    def _run_of(self, names: tuple[str, ...]) -> tuple[Measurement, ...]:
+        """Devices with the same order share the result."""
+        return self._runs.get(names) or self._runs.put(
+            names, tuple(map(self._template.measurements.__getitem__, names))
+        )
+
+
+def _first_of(created: Sequence[int]) -> int:
+    return created[0] if isinstance(created, range) else min(created)
 
 
 class _Node(NamedTuple):
@@ -178,7 +201,7 @@ class _Walk:
         own: list[Listed] = []
         if wanted is not Kind.SERIES and places.is_match and (device or (children and wanted is Kind.INTERNAL)):
             kind = Kind.INTERNAL if device is None else Kind.ALIGNED_DEVICE if template.is_aligned else Kind.DEVICE
-            own = [Listed(created[0] if created else first, path, kind)]
+            own = [Listed(_first_of(created) if created else first, path, kind)]
         matches = self._matches(NO_MEASUREMENTS if wanted is Kind.DEVICE else template, places)
         # An inner node that does not match itself cannot stand for the nodes below it.
         can_be_summed = bool(own) or wanted is not Kind.INTERNAL
@@ -268,16 +291,16 @@ class _Walk:
         is_hashed = not (listing.by_path or listing.in_creation_order or len(created[0]) > HASH_ORDER_MAX)
         may_join = listing.joins_devices and not listing.by_path
         if may_join and ((is_hashed and not are_merged) or leaves.devices.were_created_in_turn):
-            run = matches.in_hash_order if is_hashed else matches.in_creation_order
+            run = matches.in_hash_order if is_hashed else matches.in_template_order
             step = max(1, _JOINED_SERIES // len(run))
-            shares = [(created[low][0], paths[low : low + step]) for low in range(0, len(paths), step)]
+            shares = [(_first_of(created[low]), paths[low : low + step]) for low in range(0, len(paths), step)]
             return [
                 Listed(first, own[0], Kind.SERIES, len(own) * len(run), None, run, own[1:]) for first, own in shares
             ]
         return [
             Listed(first, path, Kind.SERIES, len(run), None, run)
             for path, own in zip(paths, created, strict=True)
-            for first, run in ([(own[0], matches.in_hash_order)] if is_hashed else matches.runs(own))
+            for first, run in ([(_first_of(own), matches.in_hash_order)] if is_hashed else matches.runs(own))
         ]
 
     def _below(self, node: _Node, child: str) -> Iterator[Listed]:
@@ -293,14 +316,14 @@ class _Walk:
 
     def _in_creation_order(self, node: _Node, matches: _Matches) -> Iterable[Listed]:
         if not self._listing.in_runs:
-            return (self._series(node, name) for name in matches.names)
+            return (self._series(node, name) for name in matches.in_creation_order(node.created))
         return [Listed(first, node.path, Kind.SERIES, len(run), None, run) for first, run in matches.runs(node.created)]
 
     def _in_hash_order(self, node: _Node, matches: _Matches, children: Sequence[str]) -> Iterator[Listed]:
         """The series and the rows of the children of a node, mixed by their names."""
         if self._listing.in_runs and not node.branch.children:
             if run := matches.in_hash_order:
-                yield Listed(node.created[0], node.path, Kind.SERIES, len(run), None, run)
+                yield Listed(_first_of(node.created), node.path, Kind.SERIES, len(run), None, run)
             return
         if not node.created and len(children) == len(node.branch.children):
             yield from self._one_after_the_other(node, children_in_hash_order(node.path, children))

@@ -16,17 +16,21 @@ _TEMPLATE_ENTRY_BYTES = 50
 _MEASUREMENT_BYTES = 140
 _PROPERTY_BYTES = 150
 _SERIES_BYTES = 8
-_POSITION_BYTES = 40
+_POSITION_BYTES = 8
 
 
 def device_bytes(path: str, created: Sequence[int]) -> int:
     """A device without its template. Series that were created together need no number for each."""
-    return _DEVICE_BYTES + len(path) + len(created) * (_SERIES_BYTES if type(created) is range else _POSITION_BYTES)
+    return (
+        _DEVICE_BYTES
+        + len(path)
+        + (len(created) * _SERIES_BYTES if type(created) is range else added_series_bytes(len(created)))
+    )
 
 
 def added_series_bytes(count: int) -> int:
     """What a device that exists grows by, without its template."""
-    return count * _POSITION_BYTES
+    return count * (_SERIES_BYTES + _POSITION_BYTES)
 
 
 def branch_bytes(path: str) -> int:

@@ -1,8 +1,12 @@
-"""The lists of measurements that similar devices share."""
+"""The sets of measurements that similar devices share.
 
-from collections.abc import Iterable, Mapping
+Devices that report only changes get the same series in any order. So a template stands for a set, and each device
+keeps the order in which its own series were created.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
-from weakref import WeakValueDictionary, ref
+from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.sizes import measurement_bytes, template_bytes
@@ -11,8 +15,8 @@ from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Pr
 from iotdb_cluster.types.widening import WIDENED_FROM
 
 _MAX_SHAPES = 64
-_MOST_SHARED = 64
-"""Larger templates are not kept for other devices, because a device that grows series by series creates many."""
+_MOST_PLAIN = 64
+"""Larger templates share no `types`, because a device that grows series by series creates many."""
 
 Measurements = tuple[str | None, ...]
 
@@ -21,33 +25,23 @@ class Template:
     """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
 
     def __init__(
-        self,
-        measurements: Mapping[str, Measurement],
-        parent: "Template | None" = None,
-        aliases: Mapping[str, str] | None = None,
-        content_bytes: int | None = None,
+        self, measurements: Mapping[str, Measurement], aliases: Mapping[str, str], key: int, content_bytes: int
     ) -> None:
         self.measurements = measurements
-        """In the order of their creation."""
-        self.aliases = _aliases(measurements.values()) if aliases is None else aliases
+        """In the order of the first device that had them. It differs between replicas, so no result may follow it."""
+        self.aliases = aliases
         """The names of series by their aliases."""
+        self.key = key
+        """The sum of the hashes of its measurements, which does not depend on their order."""
+        self.content_bytes = content_bytes
+        self.size_bytes = template_bytes(len(measurements)) + content_bytes
         self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
         self.types = measurements
         """For checks of names and types only. Devices that differ in nothing but tags share this object."""
-        if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
+        if len(measurements) <= _MOST_PLAIN and any(each.props for each in measurements.values()):
             self.types = _plain(
                 tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])
             )
-        self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
-        self._latest: tuple[object, ref[Template]] | None = None
-        """The last call of `with_more` and its result. Similar devices are often created one after the other."""
-        # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
-        # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
-        self.parent = parent
-        self.content_bytes: int = measurement_bytes(measurements.values()) if content_bytes is None else content_bytes
-        shared_bytes = 0 if parent is None else parent.content_bytes
-        self.size_bytes = template_bytes(len(measurements)) + self.content_bytes - shared_bytes
-        """Its memory, without what its parent has, too."""
 
     @cached_property
     def positions(self) -> Mapping[str, int]:
@@ -56,32 +50,6 @@ class Template:
     @cached_property
     def is_aligned(self) -> bool:
         return any((ALIGNED, "true") in each.props for each in self.measurements.values())
-
-    def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
-        """The template for a device that also gets these measurements."""
-        if self._latest is not None and self._latest[0] is measurements and (latest := self._latest[1]()) is not None:
-            return latest
-        found = self._derived.get(measurements)
-        if found is None:
-            together = {**self.measurements, **{each.name: each for each in measurements}}
-            are_new = len(together) == len(self.measurements) + len(measurements)
-            parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
-            aliases = {**self.aliases, **_aliases(measurements)} if are_new else None
-            replaced = [self.measurements[each.name] for each in measurements if each.name in self.measurements]
-            content_bytes = self.content_bytes + measurement_bytes(measurements) - measurement_bytes(replaced)
-            found = Template(together, parent, aliases, content_bytes)
-            self._derived[measurements] = found
-        self._latest = measurements, ref(found)
-        return found
-
-    def without(self, name: str) -> "Template":
-        """The template for a device that loses a measurement."""
-        found = self._derived.get(name)
-        if found is None:
-            left = {each: measurement for each, measurement in self.measurements.items() if each != name}
-            content_bytes = self.content_bytes - measurement_bytes([self.measurements[name]])
-            found = self._derived[name] = Template(left, content_bytes=content_bytes)
-        return found
 
 
 @lru_cache(256)
@@ -98,30 +66,81 @@ def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
     return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
 
 
-NO_MEASUREMENTS = Template({})
+NO_MEASUREMENTS = Template({}, {}, key=0, content_bytes=0)
 
 
-class TemplateUsers:
-    """Counts the devices and templates of one tree that keep each template alive, so that its memory counts once."""
+class TemplateChange(NamedTuple):
+    """The next template of a device."""
+
+    template: Template
+    order: Sequence[int] | None
+    """For each of its measurements, the position among those that the device keeps, followed by its new ones.
+
+    None if the template has them in just that order.
+    """
+
+
+class Templates:
+    """The templates that the devices of one tree use. Each set of measurements has one, and its memory counts once."""
 
     def __init__(self) -> None:
-        self._counts: dict[Template, int] = {}
+        self._by_key: dict[int, Template] = {}
+        self._user_counts: dict[Template, int] = {}
+        self._latest: tuple[Template, tuple[Measurement, ...], TemplateChange] | None = None
+        """The last call of `with_more` and its result. Similar devices are often created one after the other."""
 
-    def add(self, template: Template | None) -> int:
+    def with_more(self, template: Template, measurements: tuple[Measurement, ...]) -> TemplateChange:
+        """For a device that also gets these measurements. They replace those of the same names."""
+        if self._latest is not None and self._latest[:2] == (template, measurements):
+            return self._latest[2]
+        replaced = [template.measurements[each.name] for each in measurements if each.name in template.measurements]
+        together = {**template.measurements, **{each.name: each for each in measurements}}
+        change = self._change_to(together, template, measurements, replaced)
+        self._latest = template, measurements, change
+        return change
+
+    def without(self, template: Template, name: str) -> TemplateChange:
+        left = dict(template.measurements)
+        return self._change_to(left, template, (), [left.pop(name)])
+
+    def add_user(self, template: Template) -> int:
         """Return the bytes that this user adds."""
-        if template is None or template is NO_MEASUREMENTS:
+        if template is NO_MEASUREMENTS:
             return 0
-        count = self._counts.get(template, 0)
-        self._counts[template] = count + 1
-        return 0 if count else template.size_bytes + self.add(template.parent)
+        count = self._user_counts.get(template, 0)
+        self._user_counts[template] = count + 1
+        if count:
+            return 0
+        self._by_key.setdefault(template.key, template)
+        return template.size_bytes
 
-    def remove(self, template: Template | None) -> int:
+    def remove_user(self, template: Template) -> int:
         """Return the bytes that are freed."""
-        if template is None or template is NO_MEASUREMENTS:
+        if template is NO_MEASUREMENTS:
             return 0
-        count = self._counts[template]
-        if count > 1:
-            self._counts[template] = count - 1
+        self._user_counts[template] -= 1
+        if self._user_counts[template]:
             return 0
-        del self._counts[template]
-        return template.size_bytes + self.remove(template.parent)
+        del self._user_counts[template]
+        if self._by_key.get(template.key) is template:
+            del self._by_key[template.key]
+        return template.size_bytes
+
+    def _change_to(
+        self,
+        measurements: Mapping[str, Measurement],
+        before: Template,
+        added: Sequence[Measurement],
+        removed: Sequence[Measurement],
+    ) -> TemplateChange:
+        """The sums follow from those of `before`, because thousands of series of one device may come one by one."""
+        key = before.key + sum(map(hash, added)) - sum(map(hash, removed))
+        known = self._by_key.get(key)
+        if known is not None and known.measurements == measurements:
+            if list(known.measurements) == list(measurements):
+                return TemplateChange(known, None)
+            positions = dict(zip(measurements, range(len(measurements)), strict=True))
+            return TemplateChange(known, [positions[name] for name in known.measurements])
+        aliases = _aliases(measurements.values()) if removed else {**before.aliases, **_aliases(added)}
+        content_bytes = before.content_bytes + measurement_bytes(added) - measurement_bytes(removed)
+        return TemplateChange(Template(measurements, aliases, key, content_bytes), None)

@@ -1,5 +1,6 @@
 """The schema of a data group: databases, devices and series. It decides what may be created."""
 
+from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
@@ -13,7 +14,7 @@ from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, Requ
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
 from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes
-from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateUsers
+from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateChange, Templates
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.messages.old_wording import below_series
@@ -35,6 +36,8 @@ from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_w
 _LAYOUTS_MAX_BYTES = 16 << 20
 _SAMPLE_NODES = 1_000
 """Each request with a new device may ask for a sample, so its cost must not grow with the number of devices."""
+
+_POSITION_TYPE = "q"
 
 _PATH_OF = attrgetter("path")
 _TEMPLATE_OF = attrgetter("template")
@@ -72,7 +75,10 @@ class Device:
         self.database = database
         self.template = NO_MEASUREMENTS
         self.created: Sequence[int] = ()
-        """The position of each series in the order of creation. Sorted like the measurements of the template."""
+        """The position of each series in the order of creation. Sorted like the measurements of the template.
+
+        It is a `range` if they were created together and in that order. Like a template, it is never changed in place.
+        """
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -82,19 +88,24 @@ class Device:
         template = self.template
         return Series(schema_of(self.path, template.measurements[name]), self.created[template.positions[name]])
 
-    def add(self, measurements: tuple[Measurement, ...], created: Sequence[int]) -> None:
+    def add(self, templates: Templates, measurements: tuple[Measurement, ...], created: range) -> None:
         """Add series. `created` holds their positions in the order of creation."""
-        self.template = self.template.with_more(measurements)
-        self.created = (*self.created, *created) if self.created else created
+        self._change(templates.with_more(self.template, measurements), _concatenated(self.created, created))
 
-    def replace(self, measurement: Measurement) -> None:
+    def replace(self, templates: Templates, measurement: Measurement) -> None:
         """Replace the measurement of the same name. It keeps its place in the order of creation."""
-        self.template = self.template.with_more((measurement,))
+        self._change(templates.with_more(self.template, (measurement,)), self.created)
 
-    def remove(self, name: str) -> None:
-        places = zip(self.template.measurements, self.created, strict=True)
-        self.created = tuple(place for each, place in places if each != name)
-        self.template = self.template.without(name)
+    def remove(self, templates: Templates, name: str) -> None:
+        left = array(_POSITION_TYPE, self.created)
+        del left[self.template.positions[name]]
+        self._change(templates.without(self.template, name), left)
+
+    def _change(self, change: TemplateChange, created: Sequence[int]) -> None:
+        self.template = change.template
+        self.created = (
+            created if change.order is None else array(_POSITION_TYPE, map(created.__getitem__, change.order))
+        )
 
     def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
         """The series with this name, or with this alias if there is none. All for a wildcard."""
@@ -113,6 +124,16 @@ class Device:
         if wanted == WILDCARD:
             return sorted(self.template.measurements)
         return [wanted] if wanted in self.template.measurements else []
+
+
+def _concatenated(positions: Sequence[int], new: range) -> Sequence[int]:
+    if not positions:
+        return new
+    if isinstance(positions, range) and positions.stop == new.start:
+        return range(positions.start, new.stop)
+    together = array(_POSITION_TYPE, positions)
+    together.extend(new)
+    return together
 
 
 def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
@@ -218,7 +239,7 @@ class SchemaTree:
         self._wide_keys: dict[str, WideKeys] = {}
         self._widened: WidenedSeries | None = NONE_WIDENED
         """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
-        self._template_users = TemplateUsers()
+        self._templates = Templates()
 
     @property
     def series_count(self) -> int:
@@ -379,7 +400,7 @@ class SchemaTree:
             here = self.devices[device] = self.databases[database][device] = Device(device, database)
         first = self.next_created if first is None else first
         template, created = here.template, here.created
-        here.add(measurements, range(first, first + len(measurements)))
+        here.add(self._templates, measurements, range(first, first + len(measurements)))
         grown_bytes = self._note_growth(here, template, created)
         if any(key in (WIDENED_FROM, ROUNDING_WATCH) for each in measurements for key, _ in each.props):
             self._note_widening(device, (), measurements)
@@ -399,7 +420,7 @@ class SchemaTree:
 
     def _note_growth(self, device: Device, template: Template, created: Sequence[int]) -> int:
         """Return the bytes by which the tree has grown since a device had this template and these positions."""
-        grown_bytes = self._template_users.add(device.template) - self._template_users.remove(template)
+        grown_bytes = self._templates.add_user(device.template) - self._templates.remove_user(template)
         if device.created:
             grown_bytes += device_bytes(device.path, device.created)
         if created:
@@ -434,10 +455,10 @@ class SchemaTree:
         self._end_change()
 
     def _replace(self, device: Device, series: Measurement) -> None:
-        template = device.template
-        device.replace(series)
+        template, created = device.template, device.created
+        device.replace(self._templates, series)
         self.branches[split_series(device.path)[0]].forget_leaves()
-        grown_bytes = self._note_growth(device, template, device.created)
+        grown_bytes = self._note_growth(device, template, created)
         above = device.path
         while above := split_series(above)[0]:
             self.branches[above].size_bytes += grown_bytes
@@ -501,7 +522,7 @@ class SchemaTree:
             removal.devices += 1
         else:
             self._forget_widening(device, [wanted])
-            device.remove(wanted)
+            device.remove(self._templates, wanted)
         removal.series += len(created) - len(device.created)
         removal.size_bytes -= self._note_growth(device, template, created)
 
