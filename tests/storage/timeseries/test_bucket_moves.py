@@ -467,3 +467,19 @@ def test_a_replica_that_has_not_split_a_file_gives_back_the_room_of_even_a_few_r
         stored = {bucket for file in snapshot.manifest.files for bucket in file.facts.shares.buckets}
     assert bucket_of("root.a.e") in stored
     assert bucket_of("root.a.f") not in stored
+
+
+@pytest.mark.parametrize(("devices", "is_merged"), [(12, False), (2, True)])
+def test_large_regions_without_a_common_bucket_are_not_merged(devices, is_merged):
+    group = Group(range(BUCKETS))
+    replica = group.replicas[0]
+    by_bucket = {bucket_of(device): device for device in (f"root.a.n{number}" for number in range(99))}
+    names = sorted(by_bucket.values())
+    for region in range(4):
+        for device in names[region * devices : (region + 1) * devices]:
+            group.apply(create(f"{device}.s", DataType.INT32))
+            group.apply(InsertPlan(0, device, ("s",), ("1",)))
+        replica.flush()
+    replica.compact(may_fold=True)
+    with replica.snapshot() as snapshot:
+        assert (1 if is_merged else 4) == len(snapshot.manifest.files)

@@ -22,6 +22,9 @@ from iotdb_cluster.types.precision import LEAST_TIME
 
 _OLDER_FLUSH_FACTOR = 1.5
 """A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
+_REGION_BUCKETS = 8
+_REGION_SHARE = 1 / 16
+"""Files count as a region of their own if they have so many buckets, and this share of a full partition's cells."""
 _EXPIRED_WEIGHT = 1 / 3
 """Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
 
@@ -104,6 +107,8 @@ class PartitionWork:
         is_large = sum([load_of(file).cells for file in self.files]) > self._settings.partition_cells
         is_divided = is_large or self.partition.state is PartitionState.JOINED
         families = _families_of(self.files, self._index_of) if is_divided else [self.files]
+        if self.partition.state is not PartitionState.JOINED:
+            families = [region for files in families for region in _regions_of(files, self._settings)]
         return [self._flushes_of(files) for files in families if files]
 
     def _flushes_of(self, files: Sequence[DataFile]) -> list[_Flush]:
@@ -194,6 +199,27 @@ def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[Data
             devices |= related[1]
         families.append((members, devices))
     return [[file for file in files if load_of(file).kind in members] for members, _ in families]
+
+
+def _regions_of(files: list[DataFile], settings: StoreSettings) -> list[list[DataFile]]:
+    """Set apart the large sets of files that share no bucket with others, in their order.
+
+    Moves have brought these from several groups. A merge would write all moved data again on every replica, and no
+    device would have fewer files afterwards.
+    """
+    buckets_of = {file: b"" if file.facts is None else file.facts.shares.buckets for file in files}
+    regions: list[set[int]] = []
+    for buckets in map(set, dict.fromkeys(buckets_of.values())):
+        related = [region for region in regions if not region.isdisjoint(buckets)]
+        regions = [region for region in regions if region.isdisjoint(buckets)] + [buckets.union(*related)]
+    apart: list[list[DataFile]] = []
+    rest = files
+    for region in (region for region in regions if len(regions) > 1 and len(region) >= _REGION_BUCKETS):
+        own = [file for file in files if not region.isdisjoint(buckets_of[file])]
+        if sum([load_of(file).cells for file in own]) >= _REGION_SHARE * settings.partition_cells:
+            apart.append(own)
+            rest = [file for file in rest if region.isdisjoint(buckets_of[file])]
+    return [*apart, rest]
 
 
 def _longest_runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:
