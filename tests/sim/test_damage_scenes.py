@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def without_regular_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     """A compaction verifies its files, too."""
-    monkeypatch.setattr(repair.RepairController, "_checked_blocks", lambda controller: iter(()))
+    monkeypatch.setattr(repair, "checked_blocks", lambda context, groups: iter(()))
     monkeypatch.setattr(Flusher, "_compact", lambda flusher: None)
 
 

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
@@ -239,9 +238,8 @@ def test_a_damaged_file_of_a_slot_that_has_moved_is_pulled_again_with_all_that_b
     scene.check_everything()
 
 
-def test_a_file_that_is_damaged_before_its_install_is_entered_is_pulled_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_that_is_damaged_before_its_install_is_entered_is_pulled_again() -> None:
     """A file is verified when it arrives. Later damage is found by the regular check, like that of any other file."""
-    monkeypatch.setattr(repair, "CHECK_AGAIN_MS", 1_000)
     scene = MovingScene().boot()
     scene.write_everywhere()
     scene.sql("FLUSH")  # Only files are pulled ahead. Points in memory move behind the fence.
