@@ -117,6 +117,9 @@ class Timeline:
 
     def _border(self, first: int, last: int, count: int, *, newest_first: bool) -> int | None:
         """The first time after the border that has so many files on its near side. None if no more files follow."""
+        pages = self.files.pages
+        if len(pages) == 1 and len(pages[0].files) <= self.files.settings.stretch_files:
+            return None  # All files of a young database are one stretch.
         border = None
         for partition in self.files.partitions_between(first, last, newest_first=newest_first):
             if border is not None:
