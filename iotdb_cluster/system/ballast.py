@@ -1,25 +1,30 @@
-"""A file that keeps a part of `disk_reserve_mb` for the node, so that no other program can take it.
+"""Files that keep a part of `disk_reserve_mb` for the node, so that no other program can take it.
 
 A node must write before it can free space: a DELETE goes into the log, and a flush replaces the manifest. So a write
-that finds the disk full shortens the ballast, and is repeated. It takes only what it needs, because the program that
-has filled the disk may still run. The file has no content, and may be missing or have any size.
+that finds the disk full deletes pieces of the ballast, and is repeated. It takes only what it needs, because the
+program that has filled the disk may still run. That is why the ballast is not one file: at its quota, btrfs refuses to
+shorten a file, but still deletes one. The pieces have no content, and may be missing or have any size.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from threading import RLock
 from typing import TypeVar
 
 from iotdb_cluster.system.free_space import CANNOT_ALLOCATE, NO_SPACE, FreeSpace
 
+BALLAST_DIRECTORY = "ballast-pieces"
+
 BALLAST_FILE = "ballast"
+"""The one file of releases before 0.8.0. It counts as ballast, and is used up first."""
 
 SLACK_BYTES = 1 << 20
 """The ballast leaves so much free, for the records of the file system, and for small files such as the process id."""
 
 _PIECE_BYTES = 1 << 20
-"""The ballast is allocated in such pieces, because btrfs frees an extent only when all of it is cut off."""
+_PIECES_OF_ONE_SIZE = 128
+"""Then the size doubles. So even a large reserve has few files, and each is a small part of it."""
 
 _STAT_BLOCK_BYTES = 512
 _T = TypeVar("_T")
@@ -31,17 +36,16 @@ class Ballast:
     def __init__(self, root: Path) -> None:
         self.beside = FreeSpace(root)
         """The free space without the ballast."""
-        self._path = root / BALLAST_FILE
+        self._directory = root / BALLAST_DIRECTORY
+        self._old_file = root / BALLAST_FILE
+        self._listing: tuple[int, Mapping[int, int]] | None = None
+        """The time of the directory's last change, and the pieces that it had then."""
         self._lock = RLock()
         self._probe_count = 0
 
     def size(self) -> int:
-        """The space that it holds. A sparse copy of the file holds none, whatever its length."""
-        try:
-            status = self._path.stat()
-        except FileNotFoundError:
-            return 0
-        return min(status.st_size, status.st_blocks * _STAT_BLOCK_BYTES)
+        """The space that it holds. A sparse copy of a file holds none, whatever its length."""
+        return _held_bytes(self._old_file) + sum(self._pieces().values())
 
     def free_bytes(self) -> int:
         """The bytes that the node may still write."""
@@ -93,25 +97,63 @@ class Ballast:
     def give_up(self, count: int) -> bool:
         """Free up to so many bytes. False if none were left."""
         with self._lock:
-            size = self.size()
-            if not size:
+            before = self.size()
+            if not before:
                 return False
-            self._shorten_to(max(0, size - count) // _PIECE_BYTES * _PIECE_BYTES)
-            self.beside.note_change(size - self.size())
+            wanted = max(0, before - count)
+            self._shorten_old_file(before - wanted)
+            surplus = self.size() - wanted
+            for number, held in sorted(self._pieces().items(), reverse=True):
+                if surplus > 0:
+                    (self._directory / str(number)).unlink(missing_ok=True)
+                    surplus -= held
+            self._listing = None
+            self._commit_deletions()
+            self.beside.note_change(before - self.size())
             return True
 
-    def _shorten_to(self, size: int) -> None:
+    def _pieces(self) -> Mapping[int, int]:
+        """The space that each piece holds, by its number. It is asked for often, and seldom changes."""
         try:
-            with self._path.open("r+b", buffering=0) as file:
+            changed_ns = self._directory.stat().st_mtime_ns
+            listing = self._listing
+            if listing is None or listing[0] != changed_ns:
+                with self._lock:
+                    names = [name for name in os.listdir(self._directory) if name.isdecimal()]
+                    listing = changed_ns, {int(name): _held_bytes(self._directory / name) for name in names}
+                    self._listing = listing
+        except FileNotFoundError:
+            return {}
+        return listing[1]
+
+    def _commit_deletions(self) -> None:
+        """ext4 gives freed blocks to other files only after it has committed its journal."""
+        if not self._directory.exists():
+            return
+        descriptor = os.open(self._directory, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.fsync(descriptor)
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+        finally:
+            os.close(descriptor)
+
+    def _shorten_old_file(self, count: int) -> None:
+        held = _held_bytes(self._old_file)
+        if not held:
+            return
+        # btrfs frees an extent only when all of it is cut off.
+        size = max(0, held - count) // _PIECE_BYTES * _PIECE_BYTES
+        try:
+            with self._old_file.open("r+b", buffering=0) as file:
                 file.truncate(size)
-                # ext4 gives freed blocks to other files only after it has committed its journal.
                 os.fsync(file.fileno())
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
-            # At its quota, btrfs refuses to shorten a file, but still deletes it.
-            self._path.unlink()
-            self._allocate(size)
+            self._old_file.unlink()
+            self._allocate(self.size() + size)
 
     def grow_to(self, wanted: int) -> bool:
         """Take free space until it has this size, or only the slack is left. False if the file system cannot."""
@@ -135,16 +177,39 @@ class Ballast:
             return self.size() >= size
 
     def _allocate(self, size: int) -> bool:
-        """Let the file grow to this size. False if the file system has refused some of it."""
+        """Add pieces until the ballast has this size. False if the file system has refused some of it."""
+        pieces = self._pieces()
+        missing = size - self.size()
         try:
-            with open(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644), "r+b", buffering=0) as file:
-                length = file.seek(0, os.SEEK_END)
-                # The holes of a sparse copy may be anywhere.
-                start = length if length == self.size() else 0
-                for offset in range(start, size, _PIECE_BYTES):
-                    os.posix_fallocate(file.fileno(), offset, min(_PIECE_BYTES, size - offset))
+            self._directory.mkdir(exist_ok=True)
+            number = 0
+            while missing > 0:
+                held = pieces.get(number, 0)
+                length = min(_PIECE_BYTES << (number // _PIECES_OF_ONE_SIZE), held + missing)
+                if held < length:
+                    _allocate_file(self._directory / str(number), length)
+                    missing -= length - held
+                number += 1
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
             return False
+        finally:
+            self._listing = None
         return True
+
+
+def _allocate_file(path: Path, length: int) -> None:
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    try:
+        os.posix_fallocate(descriptor, 0, length)
+    finally:
+        os.close(descriptor)
+
+
+def _held_bytes(path: Path) -> int:
+    try:
+        status = path.stat()
+    except FileNotFoundError:
+        return 0
+    return min(status.st_size, status.st_blocks * _STAT_BLOCK_BYTES)

@@ -1,6 +1,6 @@
 """Nodes on small file systems, which another program fills to the last byte. Mounting them needs root."""
 
-import signal
+import shutil
 import subprocess
 import time
 from itertools import product
@@ -14,7 +14,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull, RequestError
 from iotdb_cluster.storage.timeseries.jobs.flush import file_name
-from iotdb_cluster.system.ballast import BALLAST_FILE
+from iotdb_cluster.system.ballast import BALLAST_DIRECTORY
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
@@ -88,19 +88,6 @@ def rows_of(session):
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
-def fill_beside(node, kind):
-    """Under a quota of btrfs, a program that writes at the same time as the node may take all of its ballast.
-
-    That is a known fault (docs/deploy.md, "File systems"). So there, the two take turns.
-    """
-    if kind == "quota":
-        node.process.send_signal(signal.SIGSTOP)
-    try:
-        fill(node.directory)
-    finally:
-        node.process.send_signal(signal.SIGCONT)
-
-
 REMEDIES = {
     "drop": ("DROP DATABASE root.plant", 0),
     "series": ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
@@ -119,7 +106,7 @@ REMEDIES = {
         ("xfs", 1, "series"),
     ],
 )
-def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, kind, way):
+def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, way):
     cluster, begin = plant
     remedy, days_left = REMEDIES[way]
     first = cluster.nodes[0]
@@ -131,7 +118,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
 
     with session_of(cluster) as session:
         for node in cluster.nodes:
-            fill_beside(node, kind)
+            fill(node.directory)
         assert 2 * DAYS * ROWS_A_DAY == rows_of(session)
         port = report_of(first).pg_port
         with psycopg.connect(host=first.ip, port=port, user="root", password="root", dbname="plant") as connection:
@@ -142,7 +129,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         assert 0 == backup.returncode, backup.stderr
 
         for node in cluster.nodes:
-            fill_beside(node, kind)
+            fill(node.directory)
         session.execute(remedy.format(begin=begin))
         wait_for(lambda: not any(report_of(node).is_disk_full for node in cluster.nodes), "all nodes have room", 60)
         wait_for(lambda: takes_writes(session), "writes resume")
@@ -255,7 +242,7 @@ def test_a_node_starts_after_an_unfinished_flush_has_taken_all_of_its_ballast(tm
             write_days(session, [1, 2])
         cluster.kill(node)
         (database,) = node.directory.glob("data/*/root.plant")
-        (node.directory / BALLAST_FILE).unlink(missing_ok=True)
+        shutil.rmtree(node.directory / BALLAST_DIRECTORY, ignore_errors=True)
         fill(database, file_name(900))
 
         cluster.start()

@@ -5,17 +5,23 @@ import os
 
 import pytest
 
-from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES, Ballast
+from iotdb_cluster.system.ballast import BALLAST_DIRECTORY, BALLAST_FILE, SLACK_BYTES, Ballast
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.thread_patches import patch_for_this_thread
 
 
+def write_file(path, size):
+    """These bytes take space even on a file system that compresses, or ignores `fallocate`."""
+    with open(path, "wb") as file:
+        file.write(os.urandom(size))
+        os.fsync(file.fileno())
+
+
 @pytest.fixture
 def ballast(tmp_path):
-    # These bytes take space even on a file system that compresses, or ignores `fallocate`.
-    with open(tmp_path / BALLAST_FILE, "wb") as file:
-        file.write(os.urandom(4 * MIB))
-        os.fsync(file.fileno())
+    (tmp_path / BALLAST_DIRECTORY).mkdir()
+    for number in range(4):
+        write_file(tmp_path / BALLAST_DIRECTORY / str(number), MIB)
     return Ballast(tmp_path)
 
 
@@ -66,13 +72,14 @@ def test_it_never_takes_the_last_free_space(ballast, monkeypatch):
 
 @pytest.fixture
 def quota(monkeypatch):
-    """Lets no file grow beyond `quota["bytes"]` by allocation, while `statvfs` reports the whole disk."""
+    """Grants allocations of `quota["bytes"]` in all, while `statvfs` reports the whole disk."""
     limit = {"bytes": 0}
     allocate = os.posix_fallocate
 
     def limited(descriptor, offset, count):
-        if offset + count > limit["bytes"]:
+        if count > limit["bytes"]:
             raise OSError(errno.EDQUOT, "refused")
+        limit["bytes"] -= count
         allocate(descriptor, offset, count)
 
     patch_for_this_thread(monkeypatch, os, "posix_fallocate", limited)
@@ -96,7 +103,7 @@ def test_a_probe_finds_the_room_under_a_quota_and_then_its_end(ballast, quota, t
     quota["bytes"] = 11 * MIB
     ballast.probe(32 * MIB)
     assert 11 * MIB == ballast.beside.free_bytes()
-    assert [BALLAST_FILE] == os.listdir(tmp_path)
+    assert [BALLAST_DIRECTORY] == os.listdir(tmp_path)
 
     quota["bytes"] = 32 * MIB
     ballast.probe(32 * MIB)
@@ -122,18 +129,39 @@ def test_without_granted_space_a_write_gets_its_room_before_its_sync_can_fail(ba
 
 
 def test_a_ballast_that_cannot_grow_has_met_the_quota_and_leaves_some_room(ballast, quota):
-    quota["bytes"] = 6 * MIB
+    quota["bytes"] = 2 * MIB
     assert ballast.grow_to(64 * MIB)
     assert (5 * MIB, 6 * MIB) == (ballast.size(), ballast.free_bytes())
 
 
-def test_a_ballast_that_cannot_be_shortened_is_deleted_and_allocated_again(ballast, monkeypatch):
+def refuse_syncs(monkeypatch):
     def refuse(*_, **__):
         raise OSError(errno.EDQUOT, "refused")
 
     patch_for_this_thread(monkeypatch, os, "fsync", refuse)
+
+
+def test_a_fast_writer_under_the_same_quota_gets_only_what_the_node_has_given_up(ballast, quota, monkeypatch):
+    """No allocation is granted, because the writer takes all free space at once."""
+    refuse_syncs(monkeypatch)
     assert ballast.give_up(MIB)
     assert 3 * MIB == ballast.size()
+
+
+@pytest.mark.parametrize("can_shorten", [True, False])
+def test_the_file_of_an_earlier_release_counts_and_goes_first(ballast, tmp_path, monkeypatch, can_shorten):
+    write_file(tmp_path / BALLAST_FILE, 3 * MIB)
+    if not can_shorten:
+        refuse_syncs(monkeypatch)
+    assert ballast.give_up(MIB)
+    assert (6 * MIB, 4 if can_shorten else 6) == (ballast.size(), len(os.listdir(tmp_path / BALLAST_DIRECTORY)))
+
+
+def test_a_piece_that_somebody_has_deleted_is_allocated_again(ballast, tmp_path):
+    (tmp_path / BALLAST_DIRECTORY / "1").unlink()
+    assert 3 * MIB == ballast.size()
+    assert ballast.grow_to(5 * MIB)
+    assert list("01234") == sorted(os.listdir(tmp_path / BALLAST_DIRECTORY))
 
 
 def test_a_file_system_that_cannot_allocate_gets_no_ballast_and_is_trusted_again(ballast, monkeypatch):

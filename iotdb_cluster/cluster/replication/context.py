@@ -36,7 +36,7 @@ class Submit(Protocol):
 class Context:
     """Dependencies of a member, so that the simulator can replace them.
 
-    Only `me` and the last four fields change. A node may take another identifier until others rely on it.
+    Only `me` and the fields from `is_closing` on change. A node may take another identifier until others rely on it.
     """
 
     me: Node
@@ -61,6 +61,10 @@ class Context:
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False
     """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
+    ballast_bytes: int = 0
+    """The size of the ballast, as of its last check."""
+    room_on_all_nodes: Callable[[], tuple[int, str]] = lambda: (1 << 62, "")
+    """The bytes for series that the fullest node has left, and its name. Set once the node is wired."""
 
     @property
     def is_disk_hanging(self) -> bool:

@@ -48,6 +48,7 @@ class BallastKeeper:
         if now_ms < self._check_at_ms:
             return
         self._check_at_ms = now_ms + CHECK_INTERVAL_MS
+        self._context.ballast_bytes = self._ballast.size()
         if self._context.is_disk_overstated and self._probe_at_ms is not None and now_ms >= self._probe_at_ms:
             self._probe_at_ms = None
             self._context.submit(self._probe)
