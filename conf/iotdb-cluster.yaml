@@ -53,6 +53,14 @@ replica_num: 1
 # Nodes of clusters with different names reject each other.
 #cluster_name: "default"
 
+# The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. Set it after the first
+# start. A node with an empty directory then joins only this cluster, and never begins a new one.
+#cluster_id: ""
+
+# If 'start --auto' replaces a member because its directory is empty, 'status' warns, and no other member is
+# replaced until ACCEPT REPLACEMENT. Turn it off on platforms that replace all disks on purpose.
+#confirm_replacements: true
+
 # The unit of the times of points: ms, us or ns. Only read when the cluster is bootstrapped.
 #timestamp_precision: "ms"
 

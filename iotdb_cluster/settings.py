@@ -72,6 +72,10 @@ def _not_empty(value: str) -> str | None:
     return None if value.strip() else "must not be empty"
 
 
+def _cluster_id(value: str) -> str | None:
+    return None if re.fullmatch("([0-9a-f]{32})?", value) else "must be 32 hexadecimal digits in lower case, or empty"
+
+
 def host_fault(host: str) -> str | None:
     """The error in a host name or an address (IPv6 without brackets), or None."""
     try:
@@ -225,6 +229,17 @@ class Settings:
     )
     cluster_name: str = CLUSTER.setting(
         "default", "Nodes of clusters with different names reject each other.", _not_empty
+    )
+    cluster_id: str = CLUSTER.setting(
+        "",
+        "The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. Set it after the first "
+        "start. A node with an empty directory then joins only this cluster, and never begins a new one.",
+        _cluster_id,
+    )
+    confirm_replacements: bool = CLUSTER.setting(
+        True,
+        "If 'start --auto' replaces a member because its directory is empty, 'status' warns, and no other member is "
+        "replaced until ACCEPT REPLACEMENT. Turn it off on platforms that replace all disks on purpose.",
     )
     replica_num: int = CLUSTER.setting(
         3,

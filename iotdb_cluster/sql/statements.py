@@ -267,6 +267,11 @@ class Maintenance(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class AcceptReplacement(Maintenance):
+    """ACCEPT REPLACEMENT confirms that a member which was replaced automatically had really lost its directory."""
+
+
+@dataclass(frozen=True, slots=True)
 class KillQueries(Statement):
     """KILL QUERY, or KILL ALL QUERIES if the id is empty."""
 

@@ -52,6 +52,10 @@ class EntryKind(IntEnum):
     """Meta log: a step of a pipe, at its edge or at its centre."""
     TIME_BASE = 42
     """Meta log: the time that expiry trusts, and the jumps of the clock that it ignores."""
+    REPLACEMENT = 43
+    """Meta log: an empty node replaces a member by itself, or a person has confirmed that."""
+    TAG_KEY_CHANGES = 44
+    """Meta log: the tag keys of many paths are claimed or freed."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -90,6 +94,8 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.NODE_ZONE: FORMAT_6,
     EntryKind.PIPE: FORMAT_6,
     EntryKind.TIME_BASE: FORMAT_7,
+    EntryKind.REPLACEMENT: FORMAT_9,
+    EntryKind.TAG_KEY_CHANGES: FORMAT_9,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

@@ -122,6 +122,69 @@ def test_a_node_without_its_volume_replaces_its_predecessor_and_only_then_is_rea
 
 
 @pytest.mark.long
+def replace_first(scene):
+    first, old = scene.nodes[0], me(scene.nodes[0])
+    scene.start_without_volume(first)
+    scene.until(lambda: old.identifier in scene.growing.roster().tombstones, 300_000)
+    until_ready(scene, first)
+
+
+def unconfirmed(scene):
+    return [replacement.replaced for replacement in scene.nodes[2].node.report().unconfirmed_replacements]
+
+
+def test_a_second_empty_node_waits_until_a_person_has_confirmed_the_first_replacement():
+    scene = AutoScene().filled()
+    olds = [me(node) for node in scene.nodes]
+    replace_first(scene)
+    assert [olds[0].identifier] == unconfirmed(scene)
+
+    second = scene.nodes[1]
+    scene.start_without_volume(second)
+    scene.run_ms(LONG_MS)
+    assert "ACCEPT REPLACEMENT" in faults(second)["cluster_known"]
+    assert {me(scene.nodes[0]), *olds[1:]} == scene.members_now()
+
+    assert None is scene.attempt("ACCEPT REPLACEMENT", scene.nodes[2])
+    scene.until(lambda: olds[1].identifier in scene.growing.roster().tombstones, 300_000)
+    assert [olds[1].identifier] == unconfirmed(scene)
+
+
+@pytest.mark.parametrize("how", ["replace", "setting"])
+def test_neither_replace_nor_a_platform_that_replaces_disks_on_purpose_waits(how):
+    scene = AutoScene().filled()
+    olds = [me(node) for node in scene.nodes]
+    replace_first(scene)
+    second = scene.nodes[1]
+    if how == "replace":
+        second.options = StartOptions(joins=True, replaces=olds[1].identifier, removes_replaced=True)
+        second.joins = True
+    else:
+        second.settings = replace(second.settings, confirm_replacements=False)
+    scene.start_without_volume(second)
+    scene.until(lambda: olds[1].identifier in scene.growing.roster().tombstones, 300_000)
+    assert [olds[0].identifier] == unconfirmed(scene)
+
+
+def test_nodes_that_know_their_cluster_begin_no_new_one_and_still_replace_a_lost_disk():
+    scene = AutoScene().filled()
+    cluster_id = scene.nodes[0].node.report().cluster_id
+    for node in scene.nodes:
+        node.settings = replace(node.settings, cluster_id=cluster_id)
+    volumes = [node.disk for node in scene.nodes]
+    for node in scene.nodes:
+        scene.wipe(node)
+    for node in scene.nodes:
+        node.start()
+    scene.run_ms(LONG_MS)
+    assert all("clear cluster_id" in faults(node)["cluster_known"] for node in scene.nodes)
+
+    for node, volume in list(zip(scene.nodes, volumes, strict=True))[1:]:
+        scene.mount(node, volume)
+    until_ready(scene, scene.nodes[0])
+    assert cluster_id == scene.nodes[0].node.report().cluster_id
+
+
 def test_a_successor_that_restarts_goes_on_with_the_removal():
     scene = AutoScene().filled()
     node = scene.nodes[0]

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
@@ -14,12 +15,13 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.reader import blob, text
 from iotdb_cluster.types.backlog import Span, SpanKind
-from iotdb_cluster.types.entries import EntryKind
+from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
 from tests.apps.pipe.samples import OPTIONS
 
@@ -80,3 +82,19 @@ def test_incomplete_ranges():
     )
     step = IncompleteRangesChanged(RangesChanged("d", (expected,), (plain,), (b"\xee",)))
     assert (step, data) == (decode_change(EntryKind.CONTINUOUS_QUERY, data), step.encode())
+
+
+def test_tag_key_changes():
+    record = "0b0001 00000001 70 0f0002 0b 00000001 00000001 6b 00"
+    data = bytes.fromhex(f"0f0001 0c 00000001 {record} 0f0002 0c 00000001 {record} 00")
+    step = TagKeyChanges.of(claimed=[("p", ("k",))], freed=[("p", ("k",))])
+    assert (step, Payload(44, data)) == (decode_change(44, data), step.payload())
+
+
+def test_replacements():
+    record = "0b0001 00000001 61 0a0002 0000000000000002 0a0003 0000000000000003 00"
+    replacement = Replacement("a", 2, 3)
+    assert (replacement,) == with_section(MetaState(), "replacements", f"00000001 {record}").replacements
+    data = bytes.fromhex(f"0f0001 0c 00000001 {record} 0f0002 0c 00000001 {record} 00")
+    step = ReplacementStep((replacement,), (replacement,))
+    assert (step, Payload(43, data)) == (decode_change(43, data), step.payload())

@@ -1,13 +1,14 @@
 """Decodes the entries of the meta log, of every format."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
 from iotdb_cluster.cluster.metagroup.databases.generations import Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementStep, read_placement_step
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, read_path_keys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
@@ -17,12 +18,14 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
+from iotdb_cluster.protocol.payloads.records import read_record
 from iotdb_cluster.protocol.payloads.roster import (
     encode_nodes,
     read_nodes,
@@ -101,12 +104,13 @@ class FormatChange:
         return cls(reader.i32(), reader.text(), read_nodes(reader))
 
 
-NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers
+NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers | ReplacementStep
 SlotStep = PlacementStep | Intent | Progress
 MetaChange = (
     NewMembership
     | NodeChange
     | NewTagKeys
+    | TagKeyChanges
     | FormatChange
     | BackupStep
     | ContinuousQueryStep
@@ -153,6 +157,8 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return AccountChange.decode(body)
         case EntryKind.TAG_KEYS:
             return NewTagKeys(read_all(read_path_keys, "TAG_KEYS", body))
+        case EntryKind.TAG_KEY_CHANGES:
+            return read_all(partial(read_record, TagKeyChanges), "TAG_KEY_CHANGES", body)
         case EntryKind.GROUP_MEMBERS:
             return GroupMembers(*read_all(read_report, "GROUP_MEMBERS", body))
         case EntryKind.MOVE_STEP:
@@ -175,5 +181,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_pipe_step, "PIPE", body)
         case EntryKind.TIME_BASE:
             return read_all(TimeBase.read, "TIME_BASE", body)
+        case EntryKind.REPLACEMENT:
+            return read_all(partial(read_record, ReplacementStep), "REPLACEMENT", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -246,6 +246,8 @@ _OWN_KINDS = frozenset(
         EntryKind.JOB,
         EntryKind.PIPE,
         EntryKind.TIME_BASE,
+        EntryKind.REPLACEMENT,
+        EntryKind.TAG_KEY_CHANGES,
     }
 )
 

@@ -22,7 +22,7 @@ from iotdb_cluster.cluster.metagroup.backups import (
 )
 from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations, Purged
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, SizeReport, Spread, after_spread
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges, TagKeys
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
 from iotdb_cluster.cluster.metagroup.databases.unknown_databases import (
@@ -71,6 +71,7 @@ from iotdb_cluster.cluster.metagroup.entries import (
 from iotdb_cluster.cluster.metagroup.jobs import JobDropped, JobReported, Jobs, JobStep
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after_progress
+from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep, after_replacement_step
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone, Zones
 from iotdb_cluster.errors import (
     ChangeRunning,
@@ -132,6 +133,8 @@ class MetaState:
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
+    replacements: tuple[Replacement, ...] = ()
+    """The automatic replacement that nobody has confirmed yet, if there is one."""
     time_base: TimeBase | None = None
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
@@ -315,7 +318,10 @@ class MetaState:
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))
             case NewTagKeys(keys):
-                return replace(self, tag_keys=self.tag_keys.after(keys))
+                return replace(self, tag_keys=self.tag_keys.after_claims([keys]))
+            case TagKeyChanges():
+                self.require(Feature.TAG_KEY_CHANGES)
+                return replace(self, tag_keys=self.tag_keys.after(change))
             case FormatChange():
                 return self._after_format(change)
             case Purged():
@@ -346,6 +352,9 @@ class MetaState:
                 may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
                 roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
                 return replace(self, roster=roster)
+            case ReplacementStep():
+                self.require(Feature.CONFIRMED_REPLACEMENTS)
+                return replace(self, replacements=after_replacement_step(self.replacements, change))
             case GroupMembers():
                 return replace(self, roster=roster.after_report(*change))
 
@@ -518,7 +527,7 @@ class MetaState:
             self,
             databases=tuple(sorted({*self.databases, step.path})),
             ttls=self.ttls.with_rule(step.path, step.ttl_ms),
-            tag_keys=reduce(TagKeys.after, step.tag_keys.entries, self.tag_keys.without(step.path)),
+            tag_keys=self.tag_keys.without(step.path).after_claims(step.tag_keys.entries),
             backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
         )
 

@@ -60,6 +60,11 @@ def read_record(record_class: type[R], reader: PayloadReader) -> R:
     return record
 
 
+def read_records(record_class: type[R], reader: PayloadReader) -> tuple[R, ...]:
+    """An i32 count, then the records."""
+    return reader.each(lambda: read_record(record_class, reader), 1)
+
+
 @cache
 def _form_of(annotation: Any) -> _Form:
     if annotation in _PLAIN_TYPES:

@@ -25,6 +25,7 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
     sweep_directories,
 )
 from iotdb_cluster.cluster.controllers.startup.joining import Joiner
+from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.readers import Readers
@@ -264,6 +265,7 @@ class ClusterNode:
         if not self._directory.open_identity(self._options):
             self._stay_out()
             return
+        check_named_cluster(self._settings, self.identity.cluster_id)
         logs = self._directory.recover_logs(self._controllers.maker, joins=self._options.joins)
         self._meta_start.open(logs.get(META_GROUP))
         sweep_directories(self.context.disk, logs)
@@ -317,7 +319,9 @@ class ClusterNode:
             return
         if not self.cluster.state.is_bootstrapped and self.identity.cluster_id is None:
             await self._enter_cluster()
-        predecessors = Predecessors(self.context, self.cluster, self, self._options, self._remove_member)
+        predecessors = Predecessors(
+            self.context, self.cluster, self.group_client, self, self._options, self._remove_member
+        )
         await self._controllers.membership.run(self._end, predecessors)
 
     async def _enter_cluster(self) -> None:

@@ -214,6 +214,7 @@ _ALL = _OF_2020 + _table({
     "DROP JOB": jobs.drop,
     "DROP PIPE": pipes.drop,
     "ALTER PIPE": pipes.alter,
+    "ACCEPT REPLACEMENT": lambda reader: sql.AcceptReplacement(),
     "ACCEPT CLOCK": lambda reader: sql.AcceptClock(reader.timestamp() if reader.accept("AT") else None),
     "KILL QUERY": _kill,
     "KILL ALL QUERIES": lambda reader: sql.KillQueries(),

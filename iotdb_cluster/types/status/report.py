@@ -229,6 +229,15 @@ class LinkReport:
 
 
 @dataclass(frozen=True, slots=True)
+class ReplacementReport:
+    """A node with an empty directory has replaced the member at its address by itself."""
+
+    address: str
+    replaced: NodeId
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -435,6 +444,7 @@ class Report:
     """That setting of each member that has one, according to the meta log."""
     successors: dict[NodeId, NodeId] = field(default_factory=dict)
     """The members that are being replaced, each with its new node."""
+    unconfirmed_replacements: tuple[ReplacementReport, ...] = ()
     removed_members: tuple[Node, ...] = ()
     """The removed nodes that this one has known as members. Empty before 0.7."""
     failing_processes: tuple[ProcessReport, ...] = ()

@@ -81,6 +81,7 @@ CHECKS = (
     Check("clock_behind", Severity.WARNING, clock_checks.behind),
     Check("time_zone_rules_differ", Severity.WARNING, time_zone_checks.rules_outdated),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
+    Check("replacement_unconfirmed", Severity.WARNING, node_checks.replacement_unconfirmed),
     Check("node_cloned", Severity.WARNING, address_checks.cloned),
     Check("name_lookup_failing", Severity.WARNING, address_checks.lookup_failing),
     Check("process_failing", Severity.WARNING, node_checks.process_failing),

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
-from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
+from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import Report, group_name
@@ -183,6 +184,16 @@ def stopping(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.is_stopping:
             yield about_node(report.node, "is stopping. Start it again when it has exited.")
+
+
+def replacement_unconfirmed(survey: Survey) -> Iterator[Finding]:
+    for replacement in survey.newest.unconfirmed_replacements:
+        yield about_cluster(
+            f"The node at {replacement.address} started with an empty directory at {utc_text(replacement.time_ms)}, "
+            f"and has replaced node {replacement.replaced} by itself. Check that its data_dir is right, and that its "
+            "volume is mounted. If so, run the statement ACCEPT REPLACEMENT. Until then, no other member is replaced "
+            "automatically. If not, see 'A volume that was not mounted' in docs/recovery.md."
+        )
 
 
 def joining_or_leaving(survey: Survey) -> Iterator[Finding]:

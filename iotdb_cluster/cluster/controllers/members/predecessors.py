@@ -9,11 +9,15 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.peers import CLUSTER_TOO_SMALL
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, Node, address_text
 
 log = structlog.get_logger()
 
@@ -28,9 +32,24 @@ RemoveNode = Callable[[Node], Awaitable[int]]
 
 
 class Predecessors:
+    """Has each member removed whose place this node has taken.
+
+    If nobody has asked for that, the meta log records it first, so that `status` shows it. The entry also makes sure
+    that two nodes which have joined at the same time do not both go on.
+    """
+
     def __init__(
-        self, context: Context, cluster: ClusterView, node: OwnNode, options: StartOptions, remove: RemoveNode
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        node: OwnNode,
+        options: StartOptions,
+        remove: RemoveNode,
     ) -> None:
+        self._group_client = group_client
+        self._recorded: set[Node] = set()
+        """A person may confirm a replacement before its removal is possible. It must not be recorded again then."""
         self._context = context
         self._cluster = cluster
         self._node = node
@@ -71,8 +90,23 @@ class Predecessors:
         is_listed = self._cluster.state.zones.successors.get(node.identifier) == me.identifier
         return is_listed or node.identifier == options.replaces or node.meta_address == me.meta_address
 
+    async def _record_if_automatic(self, node: Node) -> None:
+        """Raises `RequestError` if the replacement must wait."""
+        context = self._context
+        is_automatic = self._options.is_auto and node.identifier != self._options.replaces
+        has_record = supports(self._cluster.state.format, Feature.CONFIRMED_REPLACEMENTS)
+        if not (is_automatic and has_record and context.settings.confirm_replacements) or node in self._recorded:
+            return
+        replacement = Replacement(
+            address_text(context.me.meta_address), node.identifier, context.clock.wall_ns() // 1_000_000
+        )
+        entry = plan_of(ReplacementStep(begun=(replacement,)).payload())
+        await self._group_client.one(META_GROUP, entry, context.write_deadline())
+        self._recorded.add(node)
+
     async def _refusal_of(self, node: Node) -> str | None:
         try:
+            await self._record_if_automatic(node)
             code = await self._remove(node)
         except RequestError as error:
             return error.message

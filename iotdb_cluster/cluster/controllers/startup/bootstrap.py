@@ -5,6 +5,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.controllers.startup.named_cluster import refusal_of_bootstrap
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -55,6 +56,8 @@ class Bootstrapper:
                 f"{own[0]}:{own[1]} is not among seed_nodes ({self._context.settings.seed_nodes}): "
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
+        if self._context.settings.cluster_id and self._cluster.member is None:
+            raise ClusterExists(refusal_of_bootstrap(self._context.settings))
         listening = Deadline.after(self._context.clock, self._context.settings.listen_before_bootstrap_ms)
         while not self._cluster.state.is_bootstrapped and not end.done:
             for seed in self._seeds:

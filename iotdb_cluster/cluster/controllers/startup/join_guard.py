@@ -9,10 +9,11 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
+from iotdb_cluster.cluster.metagroup.membership.replacements import reason_to_wait
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import pause
-from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
@@ -42,6 +43,10 @@ class JoinGuard:
         lost = [node.identifier for node in at_address if node != me]
         if not lost:
             return None
+        unconfirmed = [replacement.address for replacement in newest.unconfirmed_replacements]
+        reason = reason_to_wait(unconfirmed, address_text(me.meta_address))
+        if reason is not None and self._context.settings.confirm_replacements:
+            return reason
         reports = [await self._report_of(node) for node in newest.members if node not in at_address]
         group = group_that_needs(lost, newest, filter(None, reports))
         if group is None:

@@ -6,6 +6,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.startup.join_guard import JoinGuard
+from iotdb_cluster.cluster.controllers.startup.named_cluster import is_other_cluster, refusal_of_bootstrap
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -64,6 +65,7 @@ class Joiner:
         named = (*context.settings.seeds, *options.former_members)
         addresses = dict.fromkeys((seed.ip, seed.meta_port) for seed in named)
         self._seeds = [address for address in addresses if address != context.me.meta_address]
+        self._no_cluster = refusal_of_bootstrap(context.settings) if context.settings.cluster_id else NO_CLUSTER
         self._obstacle: str | None = None
         """What has kept the node out in this round of questions."""
         self._is_removed = False
@@ -85,7 +87,7 @@ class Joiner:
         while not self._is_in and not end.done:
             refusals: list[str] = []
             was_heard = False
-            self._obstacle = NO_CLUSTER
+            self._obstacle = self._no_cluster
             for seed in seeds:
                 refusal, is_welcome = await self._ask(*seed)
                 was_heard = was_heard or is_welcome
@@ -100,6 +102,8 @@ class Joiner:
                 if refusals:
                     raise StartRefused(f"this node can't join: {refusals[0]}")
                 if not seeds and listening.has_passed(self._context.clock.now_ms()):
+                    if self._context.settings.cluster_id:
+                        raise StartRefused(self._no_cluster)
                     raise StartRefused(
                         "seed_nodes names no other node, and no cluster calls this address: it must name nodes of the "
                         "cluster that is to be joined"
@@ -134,6 +138,8 @@ class Joiner:
             self._node.removed(peer.removed_at)
             return None, False
         fault = self._introductions.fault_of_answer(None, peer)
+        if is_other_cluster(context.settings, peer.cluster_id):
+            fault = f"{peer.node} belongs to another cluster than the one that cluster_id names"
         if fault is not None:
             self._say(ip, meta_port, fault)
             return fault, False
@@ -155,7 +161,7 @@ class Joiner:
         if self._guard is None:
             self._obstacle = None
             return True
-        if self._obstacle == NO_CLUSTER:
+        if self._obstacle == self._no_cluster:
             self._obstacle = NO_MAJORITY
         self._obstacle = await self._guard.obstacle(peer, self._seeds)
         return self._obstacle is None

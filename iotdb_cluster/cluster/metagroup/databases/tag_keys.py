@@ -6,20 +6,59 @@ are proposed for a path, the first one is kept, so two tags never share a level.
 
 An entry without keys, such as `root.plant`, marks a database whose retention policies have databases of their own.
 Databases of earlier releases lack it.
+
+A writer adds an entry with each new measurement. So the entries count against the limit on series, and DELETE
+TIMESERIES frees those that no series needs any more.
 """
 
-from collections.abc import Mapping
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from hashlib import blake2b
+from itertools import starmap
+from operator import itemgetter
+from typing import Annotated
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, read_all, text
+from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.paths import is_prefix, name_of, node_of, nodes_of, split_series
 from iotdb_cluster.types.schema import TAG, TimeseriesSchema
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
 PathKeys = tuple[str, tuple[str, ...]]
 """A path, and the tag key of each level below it."""
+
+_ENTRY_BYTES = 350
+_KEY_BYTES = 60
+
+
+def entry_bytes(entry: PathKeys) -> int:
+    """The estimated memory of an entry, with its part of `TagKeys.owners`."""
+    path, keys = entry
+    return _ENTRY_BYTES + len(path) + _KEY_BYTES * len(keys) + sum(map(len, keys))
+
+
+@dataclass(frozen=True)
+class KeysRecord:
+    path: Annotated[str, 1]
+    keys: Annotated[tuple[str, ...], 2]
+
+
+@dataclass(frozen=True)
+class TagKeyChanges:
+    """The body of a TAG_KEY_CHANGES entry. It needs `Feature.TAG_KEY_CHANGES`."""
+
+    claimed: Annotated[tuple[KeysRecord, ...], 1] = ()
+    freed: Annotated[tuple[KeysRecord, ...], 2] = ()
+
+    @classmethod
+    def of(cls, *, claimed: Iterable[PathKeys] = (), freed: Iterable[PathKeys] = ()) -> "TagKeyChanges":
+        return cls(tuple(starmap(KeysRecord, claimed)), tuple(starmap(KeysRecord, freed)))
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.TAG_KEY_CHANGES, encode_record(self))
 
 
 @dataclass(frozen=True)
@@ -28,16 +67,43 @@ class TagKeys:
 
     entries: tuple[PathKeys, ...] = ()
 
-    def after(self, new: PathKeys) -> "TagKeys":
-        """Add the keys of a path, unless it already has a set of this size."""
-        path, keys = new
-        if any(path == known and len(keys) == len(others) for known, others in self.entries):
+    def after_claims(self, claims: Iterable[PathKeys]) -> "TagKeys":
+        """Add the keys of each path, unless it already has a set of this size."""
+        new: dict[tuple[str, int], PathKeys] = {}
+        for path, keys in claims:
+            if not self.has(path, len(keys)):
+                new.setdefault((path, len(keys)), (path, keys))
+        if not new:
             return self
-        return replace(self, entries=tuple(sorted((*self.entries, new))))
+        entries = list(self.entries)
+        if len(new) == 1:
+            insort(entries, next(iter(new.values())))  # The logs of earlier formats have an entry for each claim.
+        else:
+            entries = sorted([*entries, *new.values()])
+        return TagKeys(tuple(entries))
+
+    def after(self, changes: TagKeyChanges) -> "TagKeys":
+        freed = {(record.path, record.keys) for record in changes.freed}
+        left = TagKeys(tuple(entry for entry in self.entries if entry not in freed)) if freed else self
+        return left.after_claims((record.path, record.keys) for record in changes.claimed)
+
+    def has(self, path: str, count: int) -> bool:
+        """True if a path has a set of so many keys."""
+        return any(len(keys) == count for _, keys in self._between(path, path + "\0"))
 
     def below(self, path: str) -> tuple[PathKeys, ...]:
         """The entries with keys of a path and of all paths below it."""
-        return tuple(entry for entry in self.entries if entry[1] and is_prefix(path, entry[0]))
+        # "/" is the character after ".".
+        entries = (*self._between(path, path + "\0"), *self._between(f"{path}.", f"{path}/"))
+        return tuple(entry for entry in entries if entry[1])
+
+    def _between(self, first: str, end: str) -> tuple[PathKeys, ...]:
+        path_of = itemgetter(0)
+        return self.entries[bisect_left(self.entries, first, key=path_of) : bisect_left(self.entries, end, key=path_of)]
+
+    @cached_property
+    def size_bytes(self) -> int:
+        return sum(map(entry_bytes, self.entries))
 
     @cached_property
     def owners(self) -> Mapping[tuple[str, int], tuple[str, ...]]:

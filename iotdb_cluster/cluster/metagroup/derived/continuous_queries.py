@@ -37,7 +37,7 @@ from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, join
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
-from iotdb_cluster.protocol.payloads.records import encode_record, read_record
+from iotdb_cluster.protocol.payloads.records import encode_record, read_records
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, within
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
@@ -392,7 +392,7 @@ class ContinuousQueries:
         return each(records, encode_record) if records else b""
 
     def with_waiting(self, reader: PayloadReader) -> "ContinuousQueries":
-        by_name = {record.name: record.waiting for record in reader.each(lambda: read_record(WaitingQuery, reader), 1)}
+        by_name = {record.name: record.waiting for record in read_records(WaitingQuery, reader)}
         return self._with(query._replace(waiting=by_name.get(query.name)) for query in self.queries)
 
     def encode_incomplete(self) -> bytes:
@@ -400,7 +400,7 @@ class ContinuousQueries:
         return each(self.incomplete, encode_record) if self.incomplete else b""
 
     def with_incomplete_section(self, reader: PayloadReader) -> "ContinuousQueries":
-        return replace(self, incomplete=reader.each(lambda: read_record(IncompleteRecord, reader), 1))
+        return replace(self, incomplete=read_records(IncompleteRecord, reader))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

@@ -27,7 +27,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
 )
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
-from iotdb_cluster.protocol.payloads.records import encode_record, read_record
+from iotdb_cluster.protocol.payloads.records import encode_record, read_records
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -247,7 +247,7 @@ class Pipes:
         return each(records, encode_record) if records else b""
 
     def with_deletes(self, reader: PayloadReader) -> "Pipes":
-        records = {record.name: record for record in reader.each(lambda: read_record(PipeDeletes, reader), 1)}
+        records = {record.name: record for record in read_records(PipeDeletes, reader)}
         return self._with(
             [pipe.with_deletes_record(records[pipe.name]) for pipe in self.outgoing if pipe.name in records]
         )

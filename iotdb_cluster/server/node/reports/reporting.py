@@ -33,7 +33,6 @@ from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES
 from iotdb_cluster.storage.partition.rebalancing import slots_to_move
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import slot_of
-from iotdb_cluster.system.ballast import BALLAST_FILE
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait
@@ -48,6 +47,7 @@ from iotdb_cluster.types.status.report import (
     LinkReport,
     MoveReport,
     QueryReport,
+    ReplacementReport,
     Report,
     Sample,
 )
@@ -134,7 +134,7 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         avoids_leading=settings.avoid_leading,
         disk_free_bytes=disk.free_bytes(),
         disk_reserve_bytes=settings.disk_reserve_mb * MIB,
-        ballast_bytes=disk.size(BALLAST_FILE) if disk.exists(BALLAST_FILE) else 0,
+        ballast_bytes=context.ballast_bytes,
         is_disk_overstated=context.is_disk_overstated,
         overload_refusals=context.admission.recent_refusal_count,
         samples=(
@@ -179,6 +179,9 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         members=state.nodes,
         zones=dict(state.zones.names),
         successors=dict(state.zones.successors),
+        unconfirmed_replacements=tuple(
+            ReplacementReport(one.address, NodeId(one.replaced), one.time_ms) for one in state.replacements
+        ),
         unknown_databases=unknown,
         unknown_database_count=len(unknown),
         continuous_queries=query_reports(state, agreed_time_ns),

@@ -21,6 +21,7 @@ from iotdb_cluster.server.requests.statements.data_types import DataTypeChange
 from iotdb_cluster.server.requests.statements.databases import DatabaseStatements
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.inserts import InsertStatements
+from iotdb_cluster.server.requests.statements.replacements import accept_replacement
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.server.requests.statements.series_like import upsert_like
@@ -42,6 +43,7 @@ _AUDITED = (
     | sql.SetTtl
     | sql.UnsetTtl
     | sql.AcceptClock
+    | sql.AcceptReplacement
     | sql.DropJob
     | sql.DropPipe
     | sql.ClearPipeLosses
@@ -138,6 +140,8 @@ class UpdateExecutor:
                 await self._databases.unset_ttl(path)
             case sql.AcceptClock():
                 await accept_clock(update, statement)
+            case sql.AcceptReplacement():
+                await accept_replacement(update)
             case sql.CreateTimeseries():
                 await SeriesStatements(update).create(statement)
             case sql.AlterTimeseries():

@@ -1,0 +1,145 @@
+"""What a node with an empty directory may do by itself."""
+
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
+from iotdb_cluster.cluster.controllers.startup import join_guard
+from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper, ClusterExists
+from iotdb_cluster.cluster.controllers.startup.join_guard import JoinGuard
+from iotdb_cluster.cluster.controllers.startup.joining import Joiner
+from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
+from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep, after_replacement_step
+from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.pending import Pending, drive
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.status.report import ReplacementReport
+
+OLD = Node(ip="10.0.0.1", meta_port=9003, identifier=NodeId(1), data_port=40010)
+ME = Node(ip="10.0.0.1", meta_port=9003, identifier=NodeId(7), data_port=40010)
+OTHER = Node(ip="10.0.0.2", meta_port=9003, identifier=NodeId(2), data_port=40010)
+HERE, THERE = "10.0.0.1:9003", "10.0.0.2:9003"
+CLUSTER_ID = bytes(range(16))
+AUTO = StartOptions(is_auto=True)
+
+
+def run(work):
+    return drive(work, MonotonicClock())
+
+
+def context_of(**settings):
+    settings = {"seed_nodes": "10.0.0.1:9003:40010,10.0.0.2:9003:40010", "bootstrap_listen_ms": 1, **settings}
+    context = Mock(me=ME, clock=MonotonicClock(), settings=Settings(**settings), peers=AsyncMock())
+    return context
+
+
+@pytest.mark.parametrize(
+    ("members", "unconfirmed", "settings", "waits"),
+    [
+        ((OLD, OTHER), [], {}, False),
+        ((OLD, OTHER), [THERE], {}, True),
+        ((OLD, OTHER), [HERE], {}, False),
+        ((OLD, OTHER), [THERE], {"confirm_replacements": False}, False),
+        ((OTHER,), [THERE], {}, False),
+    ],
+    ids=["first", "second", "same machine again", "on purpose", "new machine"],
+)
+def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unconfirmed, settings, waits):
+    monkeypatch.setattr(join_guard, "group_that_needs", lambda *_: None)
+    context = context_of(**settings)
+    replacements = [ReplacementReport(address, NodeId(9), 0) for address in unconfirmed]
+    context.peers.confirmed_report.return_value = Mock(members=members, unconfirmed_replacements=replacements)
+    guard = JoinGuard(context, AsyncMock(callers=()))
+    obstacle = run(guard.obstacle(Mock(members=members, cluster_id=CLUSTER_ID), seeds=()))
+    assert waits == (obstacle is not None and THERE in obstacle)
+
+
+class Succession:
+    """This node has joined at the address of `OLD`."""
+
+    def __init__(self, options=AUTO, unconfirmed=(), cluster_format=FORMAT_9, **settings):
+        self.unconfirmed = unconfirmed
+        self.node = Mock()
+        self.remove = AsyncMock()
+        state = Mock(nodes=(OLD, OTHER, ME), format=cluster_format)
+        state.roster.staying = {ME.identifier}
+        cluster = Mock(state=state, is_leaving=lambda identifier: False)
+        client = Mock(one=AsyncMock(side_effect=self._apply))
+        self.predecessors = Predecessors(context_of(**settings), cluster, client, self.node, options, self.remove)
+
+    def step(self):
+        run(self.predecessors.remove())
+        return [(one.address, one.replaced) for one in self.unconfirmed], self.remove.await_count
+
+    def _apply(self, group, plan, deadline):
+        self.unconfirmed = after_replacement_step(self.unconfirmed, decode_change(plan[1], plan[2:]))
+
+
+def test_an_automatic_replacement_is_recorded_once():
+    succession = Succession()
+    assert ([(HERE, 1)], 1) == succession.step()
+    succession.unconfirmed = ()
+    assert ([], 2) == succession.step()
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True)},
+        {"confirm_replacements": False},
+        {"cluster_format": FORMAT_8},
+    ],
+)
+def test_other_replacements_are_not_recorded(case):
+    assert ([], 1) == Succession(**case).step()
+
+
+def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone():
+    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),))
+    assert ([(THERE, 2)], 0) == succession.step()
+    assert "ACCEPT REPLACEMENT" in succession.node.set_obstacle.call_args.args[0]
+
+
+def test_a_confirmation_spares_a_replacement_that_has_begun_since():
+    seen = Replacement(HERE, 1, 0)
+    later = (replace(seen, replaced=7),)
+    assert later == after_replacement_step(later, ReplacementStep(confirmed=(seen,)))
+
+
+def test_a_seed_node_that_knows_its_cluster_begins_no_new_one():
+    bootstrapper = Bootstrapper(context_of(cluster_id=CLUSTER_ID.hex()), Mock(member=None), Mock(), Mock(), Mock())
+    with pytest.raises(ClusterExists, match="clear cluster_id"):
+        run(bootstrapper.run(Pending()))
+
+
+def test_a_node_that_knows_its_cluster_joins_no_other():
+    context = context_of(cluster_id=CLUSTER_ID.hex())
+    context.peers.introduce.return_value = Mock(node=OTHER, removed_at=None, cluster_id=b"another")
+    cluster = Mock(state=Mock(table=None, is_bootstrapped=False))
+    introductions = Mock(fault_of_answer=lambda *_: None)
+    joiner = Joiner(context, cluster, introductions, AsyncMock(), Mock(waits_for={}), AUTO)
+    with pytest.raises(StartRefused, match="another cluster than the one that cluster_id names"):
+        run(joiner.run(Pending()))
+    context.peers.add_node.assert_not_awaited()
+
+
+def test_only_the_directory_of_another_cluster_is_refused():
+    settings = Settings(cluster_id=CLUSTER_ID.hex())
+    for own in (CLUSTER_ID, None):
+        check_named_cluster(settings, own)
+    check_named_cluster(Settings(), b"another")
+    with pytest.raises(StartRefused, match=b"another".hex()):
+        check_named_cluster(settings, b"another")
+
+
+@pytest.mark.parametrize("value", ["default", CLUSTER_ID.hex()[1:], CLUSTER_ID.hex().upper()])
+def test_the_setting_takes_only_an_identifier(value):
+    with pytest.raises(StartRefused, match="32 hexadecimal digits"):
+        Settings(cluster_id=value)
