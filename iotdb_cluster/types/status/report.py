@@ -464,6 +464,8 @@ class Report:
     """
     has_gateway: bool | None = None
     """True while the HTTP gateway beside the node serves. None before 0.7."""
+    copy_floor_bytes: int = 0
+    """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
 
     @property
     def meta(self) -> GroupReport | None:

@@ -81,6 +81,11 @@ def test_a_repair_names_the_room_that_it_lacks():
     assert_only(problems(healthy(1), healthy(2), damaged), "file_damaged", THIRD, "lacks 68 MB or more to fetch")
 
 
+def test_the_missing_room_includes_what_a_waiting_expiry_needs():
+    damaged = healthy(3, damaged_groups=(2,), snapshots={2: WAITS_FOR_ROOM}, copy_floor_bytes=20 * MIB, **DISK)
+    assert_only(problems(healthy(1), healthy(2), damaged), "file_damaged", THIRD, "lacks 80 MB or more to fetch")
+
+
 def test_status_lists_each_copy_with_its_progress_or_its_missing_room():
     move = MoveReport(4, 1, 2, 9, "copying", total_bytes=50 * MIB, lacks_room=True)
     waiting = healthy(3, snapshots={2: WAITS_FOR_ROOM}, moves=(move,), **DISK)

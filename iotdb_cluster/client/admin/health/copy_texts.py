@@ -18,7 +18,8 @@ def lacks_room(report: Report, group: GroupSurvey) -> bool:
 
 def missing_bytes(report: Report, left_bytes: int) -> int:
     """The free space that a node lacks to copy so many more bytes, and still take writes."""
-    return max(1, left_bytes + report.disk_reserve_bytes - report.disk_free_bytes)
+    kept_bytes = max(report.disk_reserve_bytes, report.copy_floor_bytes)
+    return max(1, left_bytes + kept_bytes - report.disk_free_bytes)
 
 
 def missing_room_text(report: Report, groups: Sequence[GroupSurvey]) -> str:

@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_sta
 from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -134,6 +135,7 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         avoids_leading=settings.avoid_leading,
         disk_free_bytes=disk.free_bytes(),
         disk_reserve_bytes=settings.disk_reserve_mb * MIB,
+        copy_floor_bytes=copy_floor_bytes(context),
         ballast_bytes=context.ballast_bytes,
         is_disk_overstated=context.is_disk_overstated,
         overload_refusals=context.admission.recent_refusal_count,
