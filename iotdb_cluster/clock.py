@@ -55,12 +55,11 @@ class RequestProgress:
         return self
 
     def note(self, now_ms: int) -> None:
-        """A request without a caller gets no more time. Otherwise clients that retry would use up all threads."""
+        """A request whose caller has left loses its extra time. Else clients that retry would use up all threads."""
         if self._tell_at_ms is None or now_ms >= self._tell_at_ms:
             self._tell_at_ms = now_ms + TELL_INTERVAL_MS
             self._is_awaited = self._tell_caller()
-        if self._is_awaited:
-            self.at_ms = now_ms
+        self.at_ms = now_ms if self._is_awaited else None
 
 
 _CURRENT: ContextVar[RequestProgress] = ContextVar("request_progress")

@@ -43,7 +43,7 @@ class Clock:
         RequestProgress.current().note(self.time_ms)
 
 
-@pytest.mark.parametrize(("hangs_up_at_ms", "expected_ms"), [(99_000, 12_000), (4_000, 6_000)])
+@pytest.mark.parametrize(("hangs_up_at_ms", "expected_ms"), [(99_000, 12_000), (4_000, 4_500)])
 def test_a_wait_ends_after_the_last_progress_or_after_its_caller_has_left(hangs_up_at_ms, expected_ms):
     clock = Clock()
 
