@@ -207,8 +207,8 @@ class Engine:
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
-        is_resolved = resolve_names(tree, self._resolve_known)
         tree = with_fixed_now(tree, datetime.now(UTC))
+        is_resolved = resolve_names(tree, self._resolve_known)
         drop_needless_widening(tree, partial(statement.types_in, schemas=self._columns_of))
         return _Prepared(tree, is_resolved)
 

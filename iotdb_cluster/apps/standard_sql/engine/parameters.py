@@ -14,7 +14,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.casts import INEXACT_TYPE
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
-from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, function_name, put
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, find_all, function_name, put
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -55,7 +55,7 @@ class Parameter(NamedTuple):
 def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
     """A copy of the tree with constants in place of the parameters. Pushdown can then use their values."""
     tree = tree.copy()
-    for node in list(tree.find_all(exp.Parameter, exp.Placeholder)):
+    for node in find_all(tree, exp.Parameter, exp.Placeholder):
         number = int(node.name)
         if number > len(parameters):
             raise PgError(SqlState.UNDEFINED_PARAMETER, f"there is no parameter ${number}")
@@ -71,7 +71,7 @@ def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
 def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Parameter]:
     """Values with which a statement can be described. Null suits all but the arguments that must be constants."""
     values = [Parameter(None, kind) for kind in types]
-    for node in tree.find_all(exp.Parameter, exp.Placeholder):
+    for node in find_all(tree, exp.Parameter, exp.Placeholder):
         function = function_name(node.parent) if node.parent else ""
         if function in ("date_part", "date_trunc") and node.index == 0:
             values[int(node.name) - 1] = Parameter("day")

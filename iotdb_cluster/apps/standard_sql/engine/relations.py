@@ -12,7 +12,7 @@ from typing import Any
 import duckdb
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name, has_only
+from iotdb_cluster.apps.standard_sql.engine.templates import call, find_all, function_name, has_only
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _TABLE_FUNCTIONS = frozenset({"generate_series", "unnest"})
@@ -90,7 +90,7 @@ def table_function_name(function: exp.Expr) -> str | None:
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
     """The nodes that name a table which the query does not define itself."""
-    names = [node for node in tree.find_all(exp.Table) if isinstance(node.this, exp.Identifier)]
+    names = [node for node in find_all(tree, exp.Table) if isinstance(node.this, exp.Identifier)]
     return [node for node in names if cte_of(node) is None]
 
 
@@ -105,7 +105,7 @@ def point_to_source(node: exp.Table, source: str) -> None:
 
 def rewrite_table_functions(tree: exp.Expr) -> None:
     """Write the functions in FROM as DuckDB has them. Refuse unknown functions."""
-    for node in list(tree.find_all(exp.Table, exp.Lateral, exp.Unnest)):
+    for node in find_all(tree, exp.Table, exp.Lateral, exp.Unnest):
         function = table_function_of(node)
         if not isinstance(node.parent, exp.From | exp.Join) or function is None:
             continue

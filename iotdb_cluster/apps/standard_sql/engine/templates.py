@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 from functools import lru_cache
+from typing import TypeVar
 
 import sqlglot
 from sqlglot import exp
@@ -12,6 +13,10 @@ UNPARSED = "unparsed__"
 
 _READ_FIRST = {"with_": 0, "from_": 1, "this": 2, "joins": 3, "expressions": 4}
 """The parts of a query that define names come before those that use them."""
+
+Node = TypeVar("Node", bound=exp.Expr)
+
+_LEAVES = (exp.Column, exp.Literal, exp.Identifier)
 
 _PLACEHOLDER = re.compile(r"_(\d+)")
 
@@ -82,6 +87,25 @@ def without_parentheses(node: exp.Expr) -> exp.Expr:
     while isinstance(node, exp.Paren):
         node = node.this
     return node
+
+
+def nodes_in(tree: exp.Expr) -> list[exp.Expr]:
+    """All nodes, level by level, but not the names inside columns. This takes a fraction of sqlglot's `walk`."""
+    nodes = [tree]
+    for node in nodes:
+        if type(node) in _LEAVES:
+            continue
+        for value in node.args.values():
+            if type(value) is list:
+                nodes += [each for each in value if isinstance(each, exp.Expr)]
+            elif isinstance(value, exp.Expr):
+                nodes.append(value)
+    return nodes
+
+
+def find_all(tree: exp.Expr, *kinds: type[Node]) -> list[Node]:
+    """As sqlglot's method, for the searches that each statement makes in its whole tree."""
+    return [node for node in nodes_in(tree) if isinstance(node, kinds)]
 
 
 def put(parent: exp.Expr, key: str, index: int | None, child: exp.Expr) -> None:

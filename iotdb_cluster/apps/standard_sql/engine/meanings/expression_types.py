@@ -13,7 +13,7 @@ from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
 from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Output, Schemas, outputs_of, relation_named_by
-from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, to_sql, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, find_all, to_sql, without_parentheses
 
 PARAMETER = "parameter"
 """The key under which the stand-in for a parameter without a type notes the parameter's number."""
@@ -63,7 +63,7 @@ class Types:
         """By the `id` of a query. The entry keeps the query alive, so that no other node gets this `id`."""
         self._columns: dict[int | None, dict[str, Output]] = {None: {}}
         """By the `id` of their relation, and their name."""
-        for column in tree.find_all(exp.Column):
+        for column in find_all(tree, exp.Column):
             relation = relation_named_by(column)
             column.meta[_RELATION] = None if relation is None else id(relation)
             if relation is not None and id(relation) not in self._columns:

@@ -8,14 +8,14 @@ from collections.abc import Iterator
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import has_random_part
-from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
 
 _AROUND_ARGUMENTS = (exp.WithinGroup, exp.IgnoreNulls, exp.RespectNulls, exp.Distinct, exp.Order, exp.Ordered)
 
 
 def guard_filtered_arguments(tree: exp.Expr) -> None:
     """Put a CASE with the condition around each computed argument. Call this before the other rules."""
-    for node in reversed(list(tree.find_all(exp.Filter))):
+    for node in reversed(find_all(tree, exp.Filter)):
         condition = node.expression.this
         if has_random_part(condition):
             continue

@@ -17,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import (
     cast,
     evaluated_once,
     filled,
+    find_all,
     function_name,
     without_parentheses,
 )
@@ -80,11 +81,11 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
             return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
         return node
 
-    for function in tree.find_all(exp.Anonymous):
+    for function in find_all(tree, exp.Anonymous):
         if function_name(function) == "age" and len(function.expressions) == 1:
             # DuckDB would count from the date in UTC.
             function.set("expressions", [exp.CurrentDate(), *function.expressions])
-    for node in list(tree.find_all(exp.Func)):
+    for node in find_all(tree, exp.Func):
         if (constant := fixed(node)) is not node:
             node.replace(constant)
     return tree

@@ -22,7 +22,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.partials import PartialColumn,
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan, Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import cast, has_only, qualified, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, find_all, has_only, qualified, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, PartialFunction, RowLimit
 
@@ -124,7 +124,7 @@ def _aggregates_of(use: TableUse) -> list[exp.Expr] | None:
     relations = set(map(id, relations_of(select)))
     functions: list[exp.Expr] = []
     for clause in clauses_of(select):
-        for node in clause.find_all(exp.AggFunc, *_UNKNOWN_FORMS):
+        for node in find_all(clause, exp.AggFunc, *_UNKNOWN_FORMS):
             is_own = node.parent_select is select
             if not isinstance(node, exp.AggFunc):
                 if is_own and not isinstance(clause, exp.Join):

@@ -12,7 +12,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
 from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Output, outputs_of, relation_named_by
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import has_only, identifier, qualified
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, has_only, identifier, qualified
 
 
 class Bindings:
@@ -73,8 +73,8 @@ class Bindings:
 
     def is_self_contained(self, part: exp.Expr) -> bool:
         """False if a column belongs to a relation outside of this part of the statement."""
-        aliases = {alias.name for alias in part.find_all(exp.TableAlias) if not isinstance(alias.parent, exp.CTE)}
-        return all(column.table in aliases for column in part.find_all(exp.Column))
+        aliases = {alias.name for alias in find_all(part, exp.TableAlias) if not isinstance(alias.parent, exp.CTE)}
+        return all(column.table in aliases for column in find_all(part, exp.Column))
 
     def outputs(self, relation: exp.Expr) -> list[Output]:
         """The columns of a relation or a query, under the names that its alias gives them."""

@@ -31,7 +31,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import (
     select_around,
 )
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import column, has_only, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import column, find_all, has_only, without_parentheses
 from iotdb_cluster.types.filters import CompareOp
 
 _PASSING_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "group", "having", "distinct", "order")
@@ -152,7 +152,7 @@ def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings
 def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> list[exp.Expr]:
     """A SELECT without groups needs only the rows that pass the FILTER of one of its aggregates."""
     clauses = [*select.expressions, *filter(None, [select.args.get("having")])]
-    functions = [function for clause in clauses for function in clause.find_all(exp.AggFunc)]
+    functions = [function for clause in clauses for function in find_all(clause, exp.AggFunc)]
     if not functions or not has_only(select, "expressions", "from_", "joins", "where", "with_", "having"):
         return []
     if not all(is_transparent(clause) and clause.find(exp.Window) is None for clause in clauses):
@@ -223,7 +223,7 @@ def _passed_values(
 def _groups_of_rows(select: exp.Select) -> Iterator[list[exp.Expr | None]]:
     """The keys of each window and of DISTINCT ON. Their rows affect each other, so only whole groups may go."""
     for clause in clauses_of(select):
-        for window in clause.find_all(exp.Window):
+        for window in find_all(clause, exp.Window):
             yield list(window.args.get("partition_by") or ())
     distinct = select.args.get("distinct")
     if distinct is not None and distinct.args.get("on") is not None:

@@ -6,6 +6,7 @@ So a new release of sqlglot, or a rare function, can make a query slower, but ca
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import is_pure
+from iotdb_cluster.apps.standard_sql.engine.templates import nodes_in
 
 _LEAVES = """
     Identifier Var Literal Null Boolean RawString ByteString UnicodeString HexString BitString Interval IntervalSpan
@@ -64,4 +65,4 @@ REPEATABLE = WINDOWED | _kinds(_QUERIES)
 
 def consists_of(node: exp.Expr, kinds: Kinds) -> bool:
     """True if each part is of one of these kinds, or calls a pure function that sqlglot does not know."""
-    return all(type(part) in kinds or (isinstance(part, exp.Anonymous) and is_pure(part)) for part in node.walk())
+    return all(type(part) in kinds or (isinstance(part, exp.Anonymous) and is_pure(part)) for part in nodes_in(node))

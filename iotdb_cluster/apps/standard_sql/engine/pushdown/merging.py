@@ -34,6 +34,7 @@ from iotdb_cluster.apps.standard_sql.engine.relations import holds_relations, is
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.templates import (
     cast,
+    find_all,
     has_only,
     identifier,
     put,
@@ -48,7 +49,7 @@ _AGGREGATES = (exp.AggFunc, exp.Filter, exp.WithinGroup, exp.List)
 
 def merge_subqueries(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
     """Inner subqueries come first, so a chain of them ends as one SELECT."""
-    for subquery in reversed(list(tree.find_all(exp.Subquery))):
+    for subquery in reversed(find_all(tree, exp.Subquery)):
         outer = select_around(subquery)
         if outer is not None and has_only(subquery, "this", "alias") and isinstance(subquery.this, exp.Select):
             _Merge(subquery, outer, bindings, statement).run_if_safe()
@@ -67,7 +68,7 @@ class _Merge:
         if not (self._is_plain_query() and self._fits_its_place()):
             return
         items = {output.name: output.item for output in self._bindings.outputs(self._subquery) if output.item}
-        uses = [column for column in self._outer.find_all(exp.Column) if column.table == self._subquery.alias]
+        uses = [column for column in find_all(self._outer, exp.Column) if column.table == self._subquery.alias]
         if not self._can_substitute(items, uses):
             return
 
@@ -76,7 +77,7 @@ class _Merge:
         for relation in self._relations:
             old_name = relation.alias
             names[old_name] = self._bindings.rename(relation)
-        for column in self._inner.find_all(exp.Column):
+        for column in find_all(self._inner, exp.Column):
             if column.table in names:
                 column.set("table", identifier(names[column.table]))
         for column in uses:

@@ -17,17 +17,17 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import keeps_right_ro
 from iotdb_cluster.apps.standard_sql.engine.pushdown.merging import merge_subqueries
 from iotdb_cluster.apps.standard_sql.engine.pushdown.with_queries import inline_with_queries
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
-from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
 
 
 def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
     """Change the tree in place. Its result stays the same."""
     inline_with_queries(tree, bindings)
-    for select in list(tree.find_all(exp.Select)):
+    for select in find_all(tree, exp.Select):
         _drop_columns_of_exists(select)
         _drop_needless_outer_joins(select, bindings)
     merge_subqueries(tree, bindings, statement)
-    for select in list(tree.find_all(exp.Select)):
+    for select in find_all(tree, exp.Select):
         _fold_constant_conditions(select, statement)
         join_correlated_bounds(select, bindings)
 

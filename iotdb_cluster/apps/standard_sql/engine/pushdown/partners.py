@@ -29,7 +29,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.apps.standard_sql.engine.templates import call, column, identifier
+from iotdb_cluster.apps.standard_sql.engine.templates import call, column, find_all, identifier
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.filters import CompareOp
 
@@ -108,7 +108,7 @@ class _Required:
 
 def _promising(tree: exp.Expr, required: _Required, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
     """The partners whose rows would tell a table more than is known without them."""
-    for node in tree.find_all(exp.Table):
+    for node in find_all(tree, exp.Table):
         table = bindings.table_of(node)
         if table is None:
             continue
@@ -134,7 +134,7 @@ def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
     select = relation.parent_select
     if select is None or bindings.table_of(relation) is None:
         return False
-    return any(bindings.only_relation_of(function) is relation for function in select.find_all(exp.Sum, exp.Avg))
+    return any(bindings.only_relation_of(function) is relation for function in find_all(select, exp.Sum, exp.Avg))
 
 
 def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool:
@@ -206,7 +206,7 @@ def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
     ctes = needed_ctes(partner)
     if ctes is None:
         return True
-    nodes = [node for part in (partner, *ctes) for node in part.find_all(exp.Table)]
+    nodes = [node for part in (partner, *ctes) for node in find_all(part, exp.Table)]
     return any(isinstance(bindings.source_of(node), Table) for node in nodes)
 
 

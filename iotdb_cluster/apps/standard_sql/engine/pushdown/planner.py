@@ -20,6 +20,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan, Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all
 
 
 def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner: Runner) -> dict[int, Scan]:
@@ -27,7 +28,7 @@ def plan_scans(tree: exp.Expr, bindings: Bindings, statement: Statement, runner:
 
     The tree loses the conditions that the scans apply. Its aggregates may change, and rows may replace its small parts.
     """
-    if len(list(tree.find_all(exp.Select))) > 1 or tree.find(exp.Join) is not None:
+    if len(find_all(tree, exp.Select)) > 1 or find_all(tree, exp.Join):
         run_small_sides(tree, bindings, statement, runner)
     sources = [(node, bindings.source_of(node)) for node in named_tables(tree)]
     uses = [TableUse(node, table, bindings, statement) for node, table in sources if isinstance(table, Table)]

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import has_cast_to_real
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import Runner, run_first
 from iotdb_cluster.apps.standard_sql.engine.statement import INEXACT_MARK
-from iotdb_cluster.apps.standard_sql.engine.templates import cast, has_only
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, find_all, has_only
 
 _LIST_MAX_LENGTH = 1_000
 _STRING_MAX_LENGTH = 1_000
@@ -23,7 +23,7 @@ _OF_ONE_VALUE = (exp.Paren, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Cast, exp.Co
 
 def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> None:
     """Inner subqueries come first, so an outer one already has their values."""
-    for node in reversed(list(tree.find_all(exp.Subquery))):
+    for node in reversed(find_all(tree, exp.Subquery)):
         if not has_only(node, "this") or node.root() is not tree:
             continue
         condition = node.parent

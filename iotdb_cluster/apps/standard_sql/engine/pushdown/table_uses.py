@@ -14,7 +14,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
 from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_nearest_partner, select_around
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, without_parentheses
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ class TableUse:
 
         None if the part reads all of them with a star, or may treat two equal rows differently.
         """
-        columns = [each for each in part.find_all(exp.Column) if each.table == self.node.alias]
+        columns = [each for each in find_all(part, exp.Column) if each.table == self.node.alias]
         if any(each.is_star for each in columns) or not is_repeatable(part):
             return None
         return [(each, each.name) for each in columns]
@@ -73,7 +73,7 @@ def needed_columns(node: exp.Table, table: Table) -> list[str]:
     """The columns that the statement reads. A scan needs at least one, to count its rows."""
     select = node.parent_select
     assert select is not None
-    columns = [each for each in select.find_all(exp.Column) if each.table == node.alias]
+    columns = [each for each in find_all(select, exp.Column) if each.table == node.alias]
     if not is_plain_relation(node) or any(each.is_star for each in columns):
         return list(table.schema.names)
     names = {each.name for each in columns}

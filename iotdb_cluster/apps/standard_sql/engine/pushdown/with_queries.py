@@ -5,17 +5,17 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_repeatable, is_scalar, where_of
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
-from iotdb_cluster.apps.standard_sql.engine.templates import has_only
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, has_only
 
 
 def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
     """One that summarizes rows stays if it has several readers, because all of them must see the same result."""
-    for clause in reversed(list(tree.find_all(exp.With))):
+    for clause in reversed(find_all(tree, exp.With)):
         owner = clause.parent
         if clause.recursive or owner is None:
             continue
         for cte in list(clause.expressions):
-            uses = [node for node in owner.find_all(exp.Table) if cte_of(node) is cte]
+            uses = [node for node in find_all(owner, exp.Table) if cte_of(node) is cte]
             if not uses or (len(uses) > 1 and not only_filters(cte.this)):
                 continue
             if all(_can_move_to(use, cte, bindings) for use in uses):

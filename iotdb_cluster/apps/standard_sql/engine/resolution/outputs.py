@@ -89,7 +89,9 @@ def _before_alias(node: exp.Expr, schemas: Schemas) -> list[Output]:
 
 
 def _selected(item: exp.Expr) -> Output:
-    return Output(item.alias_or_name, lambda: [item.unalias()], item.unalias())
+    if isinstance(item, exp.Alias):
+        return Output(item.alias, lambda: [item.this], item.this)
+    return Output(item.name, lambda: [item], item)
 
 
 def _of_values(node: exp.Values, at: int) -> Output:

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relatio
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope, Selected, written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.whole_rows import expects_row, replace_whole_row
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import identifier
+from iotdb_cluster.apps.standard_sql.engine.templates import identifier, put
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _COPIED_NODES_MAX_COUNT = 20_000
@@ -65,7 +65,9 @@ def resolve_column(column: exp.Column, scope: Scope, resolution: Resolution) -> 
         for each in scope.outwards():
             for spelling in Spelling:
                 if values := each.neighbours.find(written, spelling):
-                    return _put_value(column, only_value(values, written))
+                    value = only_value(values, written)
+                    _put_value(column, value)
+                    return value
             if (item := each.aliased(written)) is not None:
                 put_selected(column, item, resolution, is_in_subquery=each is not scope)
                 return None
@@ -82,7 +84,7 @@ def resolve_as_column(column: exp.Column, scope: Scope, spelling: Spelling) -> V
     for each in scope.outwards():
         if values := each.names.find(written, spelling):
             value = only_value(values, written)
-            expression = column.replace(value.expression())
+            expression = _put_value(column, value)
             if each.shadowed is not None and (item := each.aliased(written)) is not None:
                 each.shadowed.append((expression, item))
             return value
@@ -133,7 +135,8 @@ def _resolve_qualified(column: exp.Column, scope: Scope, resolution: Resolution)
         return None
     for spelling in Spelling:
         if values := relation.find(written_name(column.this), spelling):
-            return _put_value(column, values[0])
+            _put_value(column, values[0])
+            return values[0]
     resolution.is_complete = False
     column.replace(exp.Column(this=column.this, table=identifier(relation.alias)))
     return None
@@ -149,9 +152,11 @@ def _resolve_member(column: exp.Column, scope: Scope, resolution: Resolution) ->
         resolution.is_complete = False
 
 
-def _put_value(column: exp.Column, value: Value) -> Value:
-    column.replace(value.expression())
-    return value
+def _put_value(column: exp.Column, value: Value) -> exp.Expr:
+    assert column.parent is not None and column.arg_key is not None
+    expression = value.expression()
+    put(column.parent, column.arg_key, column.index, expression)
+    return expression
 
 
 def _relations_named(written: Written, scope: Scope) -> Iterator[Relation]:

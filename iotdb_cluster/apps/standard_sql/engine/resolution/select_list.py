@@ -85,7 +85,7 @@ class SelectList:
         else:
             resolve_expression(original, self._scope, self._resolution)
         kind = None if value is None else value.column.type
-        if _stands_for_several(holder.this):
+        if not self._resolution.is_complete and _stands_for_several(holder.this):
             self._add_unknown(exp.Alias(this=holder.this, alias=item.args["alias"]) if item.alias else holder.this)
         elif isinstance(item, exp.Alias):
             self._add(NamedColumn(item.alias, item.alias, kind), holder.this, has_alias=True)

@@ -19,6 +19,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import (
     only_value,
 )
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, written_name
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -73,7 +74,7 @@ def drop_needless_widening(tree: exp.Expr, types_in: Callable[[exp.Expr], Types]
 
 
 def _widened_columns(tree: exp.Expr) -> list[exp.Coalesce]:
-    return [node for node in tree.find_all(exp.Coalesce) if node.meta_get(DECIDING_COUNT)]
+    return [node for node in find_all(tree, exp.Coalesce) if node.meta_get(DECIDING_COUNT)]
 
 
 def _pairs_with_one_name(left: Namespace, right: Namespace) -> list[tuple[Value, Value]]:

@@ -7,13 +7,13 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.relations import visible_ctes
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import FindTable
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import identifier
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, identifier
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
 def resolve_with_names(tree: exp.Expr, find_table: FindTable) -> None:
     """Afterwards, a name in FROM means a WITH query exactly if one has that name. Neither case nor depth matters."""
-    nodes = list(tree.find_all(exp.CTE, exp.Table))
+    nodes = find_all(tree, exp.CTE, exp.Table)
     ctes = [node for node in nodes if isinstance(node, exp.CTE)]
     if not ctes:
         return
