@@ -131,6 +131,7 @@ class Feature(Enum):
     INCOMPLETE_RANGES = FORMAT_9, "records of the times at which a database lacks raw points"
     CONFIRMED_REPLACEMENTS = FORMAT_9, "records of automatic replacements"
     TAG_KEY_CHANGES = FORMAT_9, "entries that claim or free the tag keys of many paths"
+    MIXED_DEVICES = FORMAT_9, "losses that tell of a continuous query which mixes devices"
 
     STORED_PARTITIONS = FORMAT_9, "manifests with partitions, pages and the facts of files"
     OWN_INSTALLS = FORMAT_9, "installs of moves that leave the files to each member"

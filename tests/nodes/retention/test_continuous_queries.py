@@ -265,7 +265,7 @@ def test_a_session_of_2020_creates_a_query_in_the_current_dialect(db, node):
     with Session([node.client_address], time_zone="UTC", dialect="2020") as session:
         session.execute("INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
         with pytest.raises(RequestError, match="finds no series.*current dialect"):
-            session.execute(create.format(""))
+            session.execute(create)
         session.execute(create.format(".**"))
         becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
         assert ["c"] == [row[0] for row in rows(session, "SHOW CQS")]
@@ -538,3 +538,41 @@ def test_130_000_sources(db):
 
     wait_for(has_all_results, "the results", timeout_s=600)
     assert ([(130_000,)], None) == (rows(db, "COUNT TIMESERIES root.h.**"), last_error(db))
+
+
+def test_a_condition_on_several_devices_warns_until_that_is_confirmed(db, node):
+    def reasons():
+        return [reason for *_, reason in rows(db, "SHOW CQ LOSSES")]
+
+    def listed_losses():
+        (report,) = node.report().continuous_queries
+        return report.losses
+
+    select = "SELECT max(t) INTO root.peaks.::({}) FROM root.raw.* WHERE t > -100 GROUP BY(1h)"
+    create = f"CREATE CQ peaks BEGIN {select.format('${3}')} END"
+    run(db, "INSERT INTO root.raw.a(time, t) VALUES (1, 90)", create)
+    assert db.warning is None
+    becomes(db, "SELECT t FROM root.peaks.a", [(0, 90.0)])
+    assert [] == reasons()
+
+    run(db, "INSERT INTO root.raw.b(time, t) VALUES (1, 95)")
+    (reason,) = wait_for(reasons, "the loss")
+    assert reason.startswith("t in WHERE stands for several devices")
+    assert 1 == listed_losses()
+
+    run(db, "ALTER CQ peaks CLEAR LOSSES", "ALTER CQ peaks CLEAR LOSSES")
+    run(db, "INSERT INTO root.raw.a(time, t) VALUES (1, 91)")
+    becomes(db, "SELECT t FROM root.peaks.a", [(0, 91.0)])
+    with RUN:
+        (notice,) = reasons()
+        assert (True, 0) == (notice.startswith("notice: it is confirmed"), listed_losses())
+        run(db, "DROP CQ peaks")
+    assert [] == reasons()
+
+    run(db, create)
+    assert "add ALIGN BY DEVICE" in db.warning
+    wait_for(reasons, "the loss of the new query")
+    with RUN:
+        run(db, "DROP CQ peaks", "ALTER CQ peaks CLEAR LOSSES")
+    run(db, f"CREATE CQ peaks BEGIN {select.format('t')} ALIGN BY DEVICE END")
+    assert (None, []) == (db.warning, reasons())

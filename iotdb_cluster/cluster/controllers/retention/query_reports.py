@@ -27,6 +27,8 @@ _CAUSES = {
         "counts downwards and has restarted, the result is wrong: use -increase(-s). If it never restarts, "
         "add 'restarts'='false'"
     ),
+    LossCause.DEVICES_MIXED: "{}. If the query is right as it is, clear this loss",
+    LossCause.MIX_CONFIRMED: "notice: it is confirmed that the query means this: {}",
     LossCause.OLD_ZONE_RULES: "its days began at another time than midnight, because the rules of {} were outdated",
 }
 

@@ -33,7 +33,14 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     SeriesTimes,
     with_record,
 )
-from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.derived.losses import (
+    Loss,
+    LossCause,
+    confirmations_in,
+    joined_losses,
+    read_losses,
+    without_confirmed,
+)
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
@@ -166,7 +173,7 @@ class ContinuousQueries:
                     raise PlanOutdated(f"CQ {name} was dropped and created again meanwhile: repeat the statement")
                 return self._with([query._replace(user=user, identity=identity, error="")])
             case LossesCleared(name):
-                return replace(self, losses=tuple(loss for loss in self.losses if loss.owner != name))
+                return self._without_losses(name)
             case ContinuousQueryAdvanced():
                 return self._after_run(step)
             case ExpiryAllowed():
@@ -275,7 +282,12 @@ class ContinuousQueries:
             backlog=backlog, error=step.error, upkeep=upkeep, deferred_from=step.deferred_from, waiting=step.waiting
         )
         after = self._with([query])
-        return after if notes is None else after._with_losses(notes.losses)
+        return after if notes is None else after._with_losses(without_confirmed(notes.losses, self.losses))
+
+    def _without_losses(self, name: str) -> "ContinuousQueries":
+        cleared = [loss for loss in self.losses if loss.owner == name]
+        after = replace(self, losses=tuple(loss for loss in self.losses if loss.owner != name))
+        return after if self.find(name) is None else after._with_losses(confirmations_in(cleared))
 
     def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
         """The step of the query ends, so that a run with the former rules writes nothing more."""

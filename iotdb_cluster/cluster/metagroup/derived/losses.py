@@ -1,6 +1,6 @@
 """The records of what continuous queries and pipes have lost, which SHOW CQ LOSSES and SHOW PIPE LOSSES list."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import groupby
 from typing import NamedTuple
@@ -62,15 +62,20 @@ class LossCause(IntEnum):
     """The days of a query followed rules of its time zone that were outdated. It needs `Feature.RECORDED_ZONES`."""
     POINTS_MISSING = 60
     """Points have changed in windows that lack other points. It needs `Feature.INCOMPLETE_RANGES`."""
+    DEVICES_MIXED = 70
+    """A path of the query stands for several devices, which it tests or combines. It needs `Feature.MIXED_DEVICES`."""
+    MIX_CONFIRMED = 71
+    """Somebody has cleared that loss, so the query means what it says. While this notice exists, no run lists it."""
 
     @property
     def is_notice(self) -> bool:
-        """True for what healthy counters do, too. It is listed, but raises no alarm."""
+        """True for what healthy queries and counters do, too. It is listed, but raises no alarm."""
         return self in (
             LossCause.RESTART_ASSUMED,
             LossCause.LEAP_NOT_COUNTED,
             LossCause.FIRST_READING,
             LossCause.NO_RESTART_ASSUMED,
+            LossCause.MIX_CONFIRMED,
         )
 
     @property
@@ -106,6 +111,19 @@ class Loss(NamedTuple):
 
 def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
     return reader.each(lambda: Loss.read(reader), 25)
+
+
+def confirmations_in(cleared: Iterable[Loss]) -> list[Loss]:
+    """What CLEAR LOSSES leaves of the losses of an existing query."""
+    mixes = [loss for loss in cleared if loss.cause in (LossCause.DEVICES_MIXED, LossCause.MIX_CONFIRMED)]
+    return [loss._replace(cause=LossCause.MIX_CONFIRMED) for loss in mixes]
+
+
+def without_confirmed(new: Iterable[Loss], known: Iterable[Loss]) -> list[Loss]:
+    confirmed = {(loss.owner, loss.detail) for loss in known if loss.cause is LossCause.MIX_CONFIRMED}
+    return [
+        loss for loss in new if loss.cause is not LossCause.DEVICES_MIXED or (loss.owner, loss.detail) not in confirmed
+    ]
 
 
 def joined_losses(losses: Sequence[Loss]) -> list[Loss]:

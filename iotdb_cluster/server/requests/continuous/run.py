@@ -8,6 +8,7 @@ import structlog
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunResult
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
@@ -18,7 +19,7 @@ from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.parts import patterns_of
 from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader
-from iotdb_cluster.server.requests.continuous.targets import RunTargets, names_of
+from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of, warnings_of
 from iotdb_cluster.server.requests.continuous.update import WindowUpdate, check_current
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.into.targets import Copy
@@ -27,6 +28,7 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
 from iotdb_cluster.types.precision import GREATEST_TIME
@@ -91,6 +93,7 @@ class ContinuousQueryRun:
         copies = [copy for part in parts for copy in part.copies]
         if not (copies or targets.left_out):
             return RunResult(windows.stop, _NO_SERIES, deferred_from=empty.deferred_from)
+        mixes = self._losses_by_mixed_devices(parts, windows)
         update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows, empty)
         while windows and parts:
             parts += await update.compute(parts.pop())
@@ -102,12 +105,22 @@ class ContinuousQueryRun:
         return RunResult(
             next_window=windows.stop,
             warning=targets.describe_left_out(),
-            notes=notes,
+            notes=notes._replace(losses=(*notes.losses, *mixes)),
             deferred_from=empty.deferred_from,
             trusted_until=empty.trusted_until,
             refused=update.refused.record(),
             has_found_room=update.refused.has_found_room(targets.left_out),
         )
+
+    def _losses_by_mixed_devices(self, parts: Sequence[BoundPart], windows: range) -> list[Loss]:
+        """Each covers all results so far, because nothing tells since when the query has had several devices."""
+        if not supports(self._node.cluster.state.format, Feature.MIXED_DEVICES):
+            return []
+        last = self._schedule.start_of(windows.stop) - 1
+        name = self._query.name
+        return [
+            Loss(name, LossCause.DEVICES_MIXED, warning, ALL_TIMES.first, last) for warning in warnings_of(parts)[:1]
+        ]
 
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
         """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""

@@ -152,6 +152,11 @@ class RunTargets:
         return losers
 
 
+def warnings_of(parts: Sequence[BoundPart]) -> list[str]:
+    """Where the query tests or combines several devices, although its creator most likely meant each by itself."""
+    return list(dict.fromkeys(warning for part in parts for warning in part.bound.warnings))
+
+
 def names_of(paths: Sequence[str]) -> str:
     """The first of some series, for a message."""
     return _listed([current_path_text(path) for path in sorted(paths)[:_NAMED_MAX]], len(paths))

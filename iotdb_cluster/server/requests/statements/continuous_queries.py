@@ -31,7 +31,7 @@ from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpir
 from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.server.requests.continuous.reach import reach_of
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
-from iotdb_cluster.server.requests.continuous.targets import SharedTarget
+from iotdb_cluster.server.requests.continuous.targets import SharedTarget, warnings_of
 from iotdb_cluster.server.requests.into.targets import target_patterns
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.sessions import Session
@@ -131,7 +131,9 @@ class ContinuousQueryChanges:
         if has_rules(query.time_zone) and supports(state.format, Feature.RECORDED_ZONES):
             query = query._replace(rules=newest_rules(query.time_zone, COMPARED_S.start))
         targets = await ContinuousQueryRun(node, query).targets()
-        has_targets = any(part.copies for part in await targets.bind(range(1)))
+        parts = await targets.bind(range(1))
+        warnings += warnings_of(parts)
+        has_targets = any(part.copies for part in parts)
         for error in targets.left_out.values():
             if isinstance(error, SharedTarget):
                 raise error
