@@ -8,6 +8,8 @@ from iotdb_cluster import Session
 from iotdb_cluster.errors import StatusError
 from tests.nodes.rig import one_node
 
+pytestmark = pytest.mark.slow
+
 OVENS = "root.w.oven.**"
 READINGS = {"north.a": (20, 90, 22), "north.b": (30, -999, 32), "south.c": (40, 95, 42)}
 """-999 is an error code. The last readings of the ovens have different times."""
@@ -66,6 +68,12 @@ def test_group_by_tags_tests_and_pairs_each_device_by_itself(current, items, con
 def test_windows_of_tags_have_the_readings_of_each_device(session):
     rows = session.query("SELECT max_value(t) FROM root.w.oven.*.* WHERE t > -100 GROUP BY ([0, 20), 10ms), TAGS(hall)")
     assert [(0, "north", 90), (0, "south", 95), (10, "north", 32), (10, "south", 42)] == sorted(rows)
+
+
+def test_a_listed_device_may_lack_a_series_of_the_condition(session):
+    devices = "root.w.oven.north.a, root.w.oven.south.c"
+    rows = session.query(f"SELECT count(t) FROM {devices} WHERE door = true GROUP BY TAGS(hall)")
+    assert [("north", 0), ("south", 1)] == sorted(rows)
 
 
 def test_an_aggregate_of_tags_may_name_two_devices(current):

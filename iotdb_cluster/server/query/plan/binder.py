@@ -361,7 +361,7 @@ class _QueryBinder(ScopeBinder):
         is_divided = len(selected) > 1 and needs_devices_apart(query)
         if is_divided and not isinstance(query.grouping, TimeGroups | None):
             raise ExpressionRefused(_TAGS_WITH_ROW_GROUPS)
-        tested = ConditionSeries(cache(self.series), selected)
+        tested = ConditionSeries(cache(self._tested_series), selected)
         scopes = []
         for values, found in parts.items():
             labels = tuple([value or _NO_TAG for value in values])
@@ -370,6 +370,10 @@ class _QueryBinder(ScopeBinder):
             else:
                 scopes.append(self.scope(labels, found, self.series, partial(tested.of_device, min(selected))))
         return self._of_parts(query.tags, outputs, scopes)
+
+    def _tested_series(self, path: Path) -> Sequence[Expression]:
+        """As with ALIGN BY DEVICE, a path of the condition needs a match only below one of the paths of FROM."""
+        return [Path(series.path) for series in self.matches(path.path)] or self.series(path)
 
     def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
         """The scope of a group of tags, with one for each of its devices. Only those have the condition."""

@@ -10,6 +10,8 @@ from iotdb_cluster.apps.standard_sql.errors import SqlState
 from tests.apps.standard_sql.engine.plant import check, check_answer
 from tests.apps.standard_sql.engine.rig import opened
 
+pytestmark = pytest.mark.slow
+
 WITH_ALARMS = "(SELECT DISTINCT id FROM oven) o LEFT JOIN alarm a USING (id)"
 OF_A = "FROM oven WHERE id = 'a'"
 
