@@ -376,11 +376,12 @@ class Queries:
                 f"SELECT date_trunc('hour', time) AS time, line, site, {fields} FROM m GROUP BY 1, 2, 3, {fields}",
             ]
         )
-        join = self._pick(["JOIN", "LEFT JOIN"])
+        # Python cannot read the infinite time of a machine.
+        machines = f"{self._machines()} d {self._pick(['JOIN', 'LEFT JOIN'])} v ON line = name"
         return self._pick(
             [
                 f"SELECT line, {self._aggregate(of_one_device=False)} FROM ({inner}) v {self._where()} GROUP BY 1",
-                f"WITH v AS ({inner}) SELECT * FROM {self._machines()} d {join} v ON line = name {self._where('v.')}",
+                f"WITH v AS ({inner}) SELECT name, hall, v.* FROM {machines} {self._where('v.')}",
                 f"WITH v AS ({inner}), w AS (SELECT * FROM v {self._where()}) SELECT * FROM w {self._where()}",
             ]
         )
