@@ -267,7 +267,7 @@ class Maintenance(Statement):
 
 
 @dataclass(frozen=True, slots=True)
-class AcceptReplacement(Maintenance):
+class AcceptReplacement(Statement):
     """ACCEPT REPLACEMENT confirms that a member which was replaced automatically had really lost its directory."""
 
 

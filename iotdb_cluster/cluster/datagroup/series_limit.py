@@ -41,7 +41,7 @@ class SeriesRoom:
     """The memory that this node and the others have left for series. For any thread."""
 
     def __init__(self, context: Context, used_bytes: Callable[[], int]) -> None:
-        """`used_bytes` returns the memory of the series of all replicas on this node."""
+        """`used_bytes` returns the memory of the series of all replicas on this node, and of the tag keys."""
         self._context = context
         self._used_bytes = used_bytes
         self._leads: dict[NodeId, int] = {}
@@ -81,7 +81,7 @@ class SeriesBudget:
     def check(self, plan: CreateSeriesPlan) -> None:
         """Raise `TooManySeries` unless all series of a plan exist or fit."""
         if self._refused_devices(plan):
-            raise self._error()
+            raise too_many_series(self._node)
 
     def limited(self, block: PreparedBlock) -> PreparedBlock:
         """A block without the new series that do not fit. Their rows are refused, but keep their other values."""
@@ -96,7 +96,7 @@ class SeriesBudget:
         left = without_series(block.plan.block, [plan for plan in refused if plan.devices])
         positions = np.arange(block.plan.block.rows) if block.kept is None else block.kept
         plan = None if left.block is None else BlockPlan(block.plan.database, left.block)
-        refusal = self._error(), positions[left.changed]
+        refusal = too_many_series(self._node), positions[left.changed]
         return PreparedBlock(plan, True, creations, positions[left.kept], (*block.refusals, refusal))
 
     def _refused_devices(self, plan: CreateSeriesPlan) -> tuple[str, ...]:
@@ -117,12 +117,13 @@ class SeriesBudget:
             self._left_bytes -= template_bytes(len(plan.measurements)) + measurement_bytes(plan.measurements)
         return tuple(refused)
 
-    def _error(self) -> TooManySeries:
-        """The writer may not see other databases, so the message does not name the paths that take the memory."""
-        return TooManySeries(
-            f"too many series: new ones would exceed series_memory_limit_mb on {self._node}. 'iotdb-cluster status' "
-            "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit"
-        )
+
+def too_many_series(node: str) -> TooManySeries:
+    """The writer may not see other databases, so the message does not name the paths that take the memory."""
+    return TooManySeries(
+        f"too many series: new ones would exceed series_memory_limit_mb on {node}. 'iotdb-cluster status' "
+        "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit"
+    )
 
 
 def _without_devices(plan: CreateSeriesPlan, devices: Iterable[str]) -> CreateSeriesPlan:

@@ -30,6 +30,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
+from iotdb_cluster.server.node.reports.series_report import series_bytes
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.identity import Node
@@ -57,7 +58,8 @@ class Controllers:
         moves: MoveSettings | None,
     ) -> None:
         shared = context, cluster, groups
-        series_room = SeriesRoom(context, lambda: sum([member.store.series_bytes for member in groups]))
+        series_room = SeriesRoom(context, lambda: series_bytes(groups, cluster.state.tag_keys))
+        context.room_on_all_nodes = lambda: series_room.allowance(node.identifier for node in cluster.state.nodes)
         self.other_clusters = OtherClusters(context, cluster, introductions)
         self.copies = CopyController(*shared, offered_files, moves or MoveSettings())
         hooks = NodeHooks(

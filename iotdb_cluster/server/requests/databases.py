@@ -1,14 +1,16 @@
 """Creates, spreads and drops databases, and sets their tag keys."""
 
 from collections.abc import Mapping, Sequence
+from itertools import islice, starmap
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
 from iotdb_cluster.cluster.metagroup.databases.placement import SPREAD_MAX_COUNT, Spread, placement_payload
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, encode_path_keys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeyChanges, encode_path_keys, entry_bytes
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -28,6 +30,8 @@ from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from iotdb_cluster.types.precision import LEAST_TIME
+
+_KEYS_OF_ENTRY = 1_000
 
 
 class Databases:
@@ -168,7 +172,7 @@ class Databases:
 
     def separates_policies(self, database: str) -> bool:
         """False for a database of a release in which all retention policies shared their series."""
-        return (database, 0) in self._cluster.ready_state().tag_keys.owners or self._would_separate(database)
+        return self._cluster.ready_state().tag_keys.has(database, 0) or self._would_separate(database)
 
     def _would_separate(self, database: str) -> bool:
         """True for a new database, unless a node of format 2 may still write to it by the old rule."""
@@ -176,14 +180,44 @@ class Databases:
         return supports(state.format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Give paths their tag keys, unless they have as many. This node knows all owners afterwards."""
-        owners = self._cluster.ready_state().tag_keys.owners
-        new: dict[tuple[str, int], bytes] = {}
+        """Give paths their tag keys, unless they have as many. This node knows all owners afterwards.
+
+        Every node keeps all keys, so the fullest one decides. Raises `TooManySeries` if some keys did not fit.
+        """
+        known = self._cluster.ready_state().tag_keys
+        new: dict[tuple[str, int], PathKeys] = {}
         for path, keys in claims:
-            if (path, len(keys)) not in owners:
-                new.setdefault((path, len(keys)), _tag_keys_plan((path, keys)))
-        await self._to_meta_group(list(new.values()), deadline)
+            if not known.has(path, len(keys)):
+                new.setdefault((path, len(keys)), (path, keys))
+        left_bytes, fullest_node = self._context.room_on_all_nodes()
+        admitted: list[PathKeys] = []
+        for claim in new.values():
+            if left_bytes > 0:
+                admitted.append(claim)
+                left_bytes -= entry_bytes(claim)
+        await self.enter_tag_keys(admitted, deadline)
+        known = self._cluster.ready_state().tag_keys
+        if not all(starmap(known.has, islice(new, len(admitted), None))):
+            raise too_many_series(fullest_node)
+
+    async def enter_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
+        """Log claims, whatever the limit on series says. This node knows their outcome afterwards."""
+        if supports(self._cluster.ready_state().format, Feature.TAG_KEY_CHANGES):
+            plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
+        else:
+            plans = list(map(_tag_keys_plan, claims))
+        await self._to_meta_group(plans, deadline)
         await self._cluster.catch_up(deadline)
+
+    async def free_tag_keys(self, entries: Sequence[PathKeys], deadline: Deadline) -> None:
+        """It needs `Feature.TAG_KEY_CHANGES`."""
+        await self._to_meta_group(
+            [plan_of(TagKeyChanges.of(freed=some).payload()) for some in _in_entries(entries)], deadline
+        )
+
+
+def _in_entries(entries: Sequence[PathKeys]) -> list[Sequence[PathKeys]]:
+    return [entries[low : low + _KEYS_OF_ENTRY] for low in range(0, len(entries), _KEYS_OF_ENTRY)]
 
 
 def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dict[str, int]:

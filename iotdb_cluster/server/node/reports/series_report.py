@@ -14,6 +14,11 @@ from iotdb_cluster.types.status.report import CrowdedPath, Sample, SeriesReport
 _MOST_PATHS = 3
 
 
+def series_bytes(groups: DataGroups, tag_keys: TagKeys) -> int:
+    """What counts against `series_memory_limit_mb`."""
+    return sum([member.store.series_bytes for member in groups]) + tag_keys.size_bytes
+
+
 def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> SeriesReport:
     stores = [member.store for member in groups]
     by_path: dict[str, Crowd] = {}
@@ -25,7 +30,7 @@ def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> 
     largest = sorted(by_path.values(), key=lambda crowd: -crowd.size_bytes)[:_MOST_PATHS]
     return SeriesReport(
         count=sum([store.series_count for store in stores]),
-        size_bytes=sum([store.series_bytes for store in stores]),
+        size_bytes=series_bytes(groups, tag_keys),
         limit_bytes=settings.series_memory_limit_mb * MIB,
         crowded_paths=tuple([_crowded_path(crowd, tag_keys) for crowd in largest]),
     )

@@ -15,7 +15,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
-from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
+from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode, TooManySeries
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
 from iotdb_cluster.protocol.wire import structs
@@ -179,7 +179,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 with suppress(RequestError):
                     allowed.append(self._claim(paths.stored_path(each.path), each.keys, session))
         if allowed:
-            await self._writes.databases.claim_tag_keys(allowed, self._deadline())
+            with suppress(TooManySeries):  # The lines of the measurements that exist must still be written.
+                await self._writes.databases.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
         # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
         writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])

@@ -1,0 +1,72 @@
+"""The tag keys of measurements count against the limit on series, and go with the last series that needs them."""
+
+import pytest
+
+from iotdb_cluster.errors import TooManySeries
+from iotdb_cluster.types.formats import FORMAT_8
+from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
+
+pytestmark = pytest.mark.slow
+
+
+def claim(site, names, keys=("area",)):
+    """Returns the error, if there is one."""
+    node, outcomes = site.nodes[0], []
+    claims = [(f"{SOURCE}.{name}", keys) for name in names]
+    work = node.node.parts().writes.databases.claim_tag_keys(claims, node.node.context.write_deadline())
+    node.run(work, lambda value, error: outcomes.append(error))
+    site.until(lambda: bool(outcomes))
+    return outcomes[0]
+
+
+def state_of(site):
+    return site.nodes[0].node.cluster.state
+
+
+def measurements(site):
+    return [path.removeprefix(f"{SOURCE}.") for path, _ in state_of(site).tag_keys.below(SOURCE)]
+
+
+def test_claims_share_their_entries_and_stop_at_the_limit_until_their_series_are_deleted():
+    site = Site(SOURCE, series_memory_limit_mb=1)
+    site.put("TI_0.north.value", [1])
+    before = state_of(site).applied
+    assert isinstance(claim(site, [f"TI_{number}" for number in range(5_000)]), TooManySeries)
+    assert 2_000 < len(measurements(site)) < 3_000
+    assert state_of(site).applied < before + 10
+    report = site.nodes[0].node.report().series
+    assert report.limit_bytes <= report.size_bytes < 1.01 * report.limit_bytes
+    assert None is claim(site, ["TI_0"])
+
+    site.sql(f"DELETE TIMESERIES {SOURCE}.TI_*.**")
+    assert [] == measurements(site)
+    assert None is claim(site, ["press"])
+
+
+def test_keys_stay_while_a_series_of_any_key_set_of_their_measurement_needs_them():
+    site = Site(SOURCE)
+    for series in ("press.a.bar", "press.b.bar", "`press,zone`.a.bar", "pump.a.rpm"):
+        site.put(series, [1])
+    claim(site, ["press", "pump", "unwritten"])
+    for pattern in ("press.a.*", "press.**"):
+        site.sql(f"DELETE TIMESERIES {SOURCE}.{pattern}")
+        assert ["press", "pump", "unwritten"] == measurements(site)
+    site.sql(f"DELETE TIMESERIES {SOURCE}.`press,zone`.**")
+    assert ["pump", "unwritten"] == measurements(site)
+
+
+def test_keys_stay_for_the_centre_of_a_pipe():
+    sites = TwoSites()
+    sites.edge.put("press.a.bar", [1])
+    claim(sites.edge, ["press"])
+    sites.once()
+    sites.edge.sql(f"DELETE TIMESERIES {SOURCE}.press.**")
+    assert ["press"] == measurements(sites.edge)
+
+
+def test_before_format_9_keys_are_claimed_one_by_one_and_stay():
+    site = Site(SOURCE, 3, old_format=FORMAT_8)
+    site.put("press.a.bar", [1])
+    assert None is claim(site, ["press", "pump"])
+    site.sql(f"DELETE TIMESERIES {SOURCE}.**")
+    assert ["press", "pump"] == measurements(site)
