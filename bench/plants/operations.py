@@ -1,6 +1,7 @@
 """What people do with a plant's cluster every day. Each answer is checked against the plant's values."""
 
 import statistics
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from numpy.typing import ArrayLike
 from bench.plants.history import SILENT_SERIES, SILENT_VALUE
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, LINE, Plant
 from bench.systems.cluster import Cluster
+from iotdb_cluster.errors import RequestError
 
 _DEVICE = 7
 _FIELD = 3
@@ -29,6 +31,14 @@ class Query:
 
     def cpu_ms(self, cluster: Cluster) -> float | None:
         return cluster.query_ms(self.sql, self.answer)
+
+    def cpu_ms_unless_refused(self, cluster: Cluster) -> float | None:
+        """None if the query is refused, such as for its time or memory. A long run then keeps its other figures."""
+        try:
+            return self.cpu_ms(cluster)
+        except RequestError as refusal:
+            print(f"{cluster.name} refuses {self.sql}: {refusal}", file=sys.stderr)
+            return None
 
 
 def last_hour(plant: Plant, end_ms: int = END_MS) -> Query:

@@ -5,7 +5,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from itertools import cycle
 
 import numpy as np
@@ -27,7 +27,26 @@ REQUEST_POINTS = 600_000
 MEMORY_CAP_BYTES = 4_000_000_000
 DASHBOARD_EVERY_S = 5
 
-Figures = dict[str, float | None]
+
+@dataclass(frozen=True, slots=True)
+class _Figures:
+    """The figures of one store. Each is also shown as a multiple of that of the `base`, if there is one."""
+
+    run: Run
+    cluster: Cluster
+    plant_name: str
+    name: str
+    base: "_Figures | None" = None
+    values: dict[str, float | None] = field(default_factory=dict)
+
+    def add(self, case: str, unit: str, value: float | None) -> None:
+        self.values[case] = value
+        store = f"plant {self.plant_name}, {self.name}"
+        self.run.add(f"{store}, {case}, {unit}", self.cluster, value)
+        if self.base is not None:
+            base_value = self.base.values[case]
+            ratio = value / base_value if value is not None and base_value else None
+            self.run.add(f"{store} against {self.base.name}, {case}", self.cluster, ratio)
 
 
 def age(run: Run) -> None:
@@ -38,9 +57,9 @@ def age(run: Run) -> None:
             for cluster in run.clusters:
                 if plant is B and isinstance(cluster, EarlierRelease):
                     continue  # It would divide the joined partitions again.
-                young = _built_figures(cluster, history, young_days)
-                old = _built_figures(cluster, history, old_days)
-                _compare(run, cluster, plant, (f"{young_days} days", young), (f"{old_days} days", old))
+                young = _Figures(run, cluster, plant.name, f"{young_days} days")
+                _measure_built(young, history, young_days)
+                _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), history, old_days)
 
 
 def joined(run: Run) -> None:
@@ -66,11 +85,12 @@ def loaded(run: Run) -> None:
         noisy = replace(plant, is_noisy=True)
         with _built(run, plant, days) as history:
             for cluster in run.clusters:
-                built = _built_figures(cluster, history, days)
+                built = _Figures(run, cluster, plant.name, "built")
+                _measure_built(built, history, days)
                 cluster.restart(empty=True)
                 _load(cluster, noisy, days)
                 run.add(f"plant {plant.name}, million points", cluster, days * plant.points_per_day / 1e6)
-                _compare(run, cluster, plant, ("built", built), ("loaded", _figures(cluster, noisy, days)))
+                _measure(_Figures(run, cluster, plant.name, "loaded", built), noisy, days)
 
 
 def steady(run: Run) -> None:
@@ -102,23 +122,25 @@ def _built(run: Run, plant: Plant, days: int) -> Iterator[History]:
     shutil.rmtree(directory)
 
 
-def _built_figures(cluster: Cluster, history: History, days: int) -> Figures:
+def _measure_built(figures: _Figures, history: History, days: int) -> None:
+    cluster = figures.cluster
     cluster.restart(empty=True)
     history.install(cluster, days)
     cluster.start()
-    figures: Figures = {"first start, CPU ms": 1000 * cluster.cpu_s()}
+    figures.add("first start", "CPU ms", 1000 * cluster.cpu_s())
     wait_until_settled(cluster)
-    figures["first start and migration, CPU s"] = cluster.cpu_s()
-    return figures | _figures(cluster, history.plant, days)
+    figures.add("first start and migration", "CPU s", cluster.cpu_s())
+    _measure(figures, history.plant, days)
 
 
-def _figures(cluster: Cluster, plant: Plant, days: int) -> Figures:
+def _measure(figures: _Figures, plant: Plant, days: int) -> None:
     """The costs of a settled cluster, from a start on."""
+    cluster = figures.cluster
     cluster.restart()
-    figures: Figures = {"start, CPU ms": 1000 * cluster.cpu_s()}
+    figures.add("start", "CPU ms", 1000 * cluster.cpu_s())
     wait_until_settled(cluster)
-    figures["memory after the start, MB"] = cluster.peak_mb()
-    figures["files"] = _file_count(cluster)
+    figures.add("memory after the start", "MB", cluster.peak_mb())
+    figures.add("data files", "count", _file_count(cluster))
     repeated = {
         "last hour": operations.last_hour(plant),
         "SELECT LAST": operations.last_value(plant),
@@ -126,27 +148,14 @@ def _figures(cluster: Cluster, plant: Plant, days: int) -> Figures:
     }
     for name, query in repeated.items():
         costs = [cluster.required_query_ms(query.sql, query.answer) for _ in range(REPEATS)]
-        figures[f"{name}, first run, CPU ms"] = costs[0]
-        figures[f"{name}, CPU ms"] = min(costs)
+        figures.add(f"{name}, first run", "CPU ms", costs[0])
+        figures.add(name, "CPU ms", min(costs))
     chart = operations.daily_means(plant, min(days, YEAR_DAYS))
-    figures["daily means of up to a year, first run, CPU ms"] = chart.cpu_ms(cluster)
+    figures.add("daily means of up to a year, first run", "CPU ms", chart.cpu_ms(cluster))
     memory_mb = cluster.peak_mb()
-    figures["count(*), first run, CPU ms"] = operations.count_of_all(plant, days).cpu_ms(cluster)
-    figures["count(*), rise of the peak memory, MB"] = cluster.peak_mb() - memory_mb
-    figures["flush of a row with its planning, CPU ms"] = operations.flush_ms(cluster, plant)
-    return figures
-
-
-def _compare(run: Run, cluster: Cluster, plant: Plant, base: tuple[str, Figures], other: tuple[str, Figures]) -> None:
-    """Add two named sets of figures, and the ratio of each figure that both have."""
-    (base_name, base_figures), (other_name, other_figures) = base, other
-    for case, value in other_figures.items():
-        base_value = base_figures[case]
-        run.add(f"plant {plant.name}, {base_name}, {case}", cluster, base_value)
-        run.add(f"plant {plant.name}, {other_name}, {case}", cluster, value)
-        if value is not None and base_value:
-            subject = case.removesuffix(", CPU ms").removesuffix(", CPU s").removesuffix(", MB")
-            run.add(f"plant {plant.name}, {other_name} against {base_name}, {subject}", cluster, value / base_value)
+    figures.add("count(*), first run", "CPU ms", operations.count_of_all(plant, days).cpu_ms_unless_refused(cluster))
+    figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
+    figures.add("flush of a row with its planning", "CPU ms", operations.flush_ms(cluster, plant))
 
 
 def _file_count(cluster: Cluster) -> int:
