@@ -697,10 +697,12 @@ service ClientExtension extends rpc.TSIService {
 
   /**
    * For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
-   * `bucket` and `groupLimit` are for spread databases, and may be absent.
+   * `bucket` and `groupLimit` are for spread databases, and may be absent. `isPaged` is as in `offerStore`.
    */
   CatalogAnswer backupCatalog(1: i64 sessionId)
-  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket)
+  OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket, 5: bool isPaged)
+  /** Since format 9. Passes a request of `listPeriods` on to the node of an offer. */
+  binary backupPeriods(1: i64 sessionId, 2: i32 node, 3: binary request)
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
   void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)

@@ -3,15 +3,22 @@
 import hashlib
 import json
 import tarfile
+from datetime import UTC, datetime
 from functools import cache
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from iotdb_cluster.apps.backup.archive import open_archive
+from iotdb_cluster.apps.backup.backups import back_up, damage_in
+from iotdb_cluster.apps.backup.checking import CheckPlan
+from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
+from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.conftest import no_garbage_collection
 from tests.upgrade.content import content_at
 from tests.upgrade.make_fixtures import FIXTURES, SCENARIOS
@@ -68,6 +75,21 @@ def test_the_notice_of_a_negative_total_keeps_its_cause(kept):
     scene.start_all()
     notice = Loss("fed", LossCause.NO_RESTART_ASSUMED, "root.feed_in.d.kwh", 3_000, 3_000)
     assert (notice,) == scene.nodes[0].node.cluster.state.continuous_queries.losses
+
+
+@pytest.mark.slow
+def test_a_backup_goes_on_in_a_destination_of_format_8(tmp_path):
+    with tarfile.open(FIXTURES / "format8-backup.tar.xz") as packed:
+        packed.extractall(tmp_path)
+    scene = Opened("format8-one-files-killed")
+    scene.start_all()
+    with open_archive(str(tmp_path / "backup"), to_write=True) as archive:
+        before = archive.load(archive.chosen(None))
+        source = RunningCluster(BackupCalls(scene), before.nodes)
+        made = back_up(source, archive, before, datetime.now(UTC), Mock(), CheckPlan.of(archive, 30, keep=1))
+        assert archive.copied_bytes < sum(file.size for file in made.files)
+        assert [] == list(damage_in(archive, Mock()))
+    assert before.databases.keys() == made.databases.keys()
 
 
 @pytest.mark.slow

@@ -30,6 +30,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.paths import check_database
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.version import VERSION
 
 FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
@@ -80,7 +81,10 @@ class BackupGeneration:
         for path, parts in self.databases.items():
             entries = [[part.node, part.content.encode().decode(), sorted(part.buckets)] for part in parts]
             databases[path] = entries[0][:2] if version == 1 else entries
-        body = json.dumps({"state": base64.b64encode(encode_state(self.state)).decode(), "databases": databases})
+        found = {"state": base64.b64encode(encode_state(self.state)).decode(), "databases": databases}
+        checksums = {path: list(map(_checksums_json, parts)) for path, parts in self.databases.items()}
+        # Only a cluster of format 9 has checksums.
+        body = json.dumps(found | {"checksums": checksums} if any(map(any, checksums.values())) else found)
         head = {"format": FORMAT, "version": version, "release": VERSION, "sha256": _digest(body.encode())}
         return f"{json.dumps(head)}\n{body}".encode()
 
@@ -102,6 +106,8 @@ class BackupGeneration:
                 path: [_part(*entry)] if head["version"] == 1 else [_part(*each) for each in entry]
                 for path, entry in found["databases"].items()
             }
+            for path, listed in found.get("checksums", {}).items():
+                databases[path] = [_with_checksums(*pair) for pair in zip(databases[path], listed, strict=True)]
             _check(state, databases)
             return cls(name, state, databases)
         except UnknownVersion as error:
@@ -113,6 +119,14 @@ class BackupGeneration:
 
 def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
     return Part(node, MoveContent.decode(content.encode()), frozenset(map(index, buckets)))
+
+
+def _checksums_json(part: Part) -> list[list[int]]:
+    return [[first, checksum.points, checksum.total] for first, checksum in sorted(part.checksums.items())]
+
+
+def _with_checksums(part: Part, listed: Iterable[Sequence[int]]) -> Part:
+    return replace(part, checksums={index(first): Checksum(index(n), index(total)) for first, n, total in listed})
 
 
 def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:

@@ -1,13 +1,13 @@
 """Makes and verifies the generations of a backup."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
-from functools import partial
 
-from iotdb_cluster.apps.backup.archive import FILES, Archive, BackupGeneration, archived, path_of
+from iotdb_cluster.apps.backup.archive import FILES, Archive, BackupGeneration, path_of
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part
 from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.backup.reuse import part_to_save
 from iotdb_cluster.apps.backup.sources import Source
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
@@ -31,8 +31,10 @@ def back_up(
         )
     state, found = source.state, dict[str, list[Part]]()
     for path in state.databases:
-        if offered := source.use(path, partial(_copy, archive, checks, progress, path)):
-            found[path] = [Part(part.node, archived(part.content), part.buckets) for part in offered]
+        earlier = () if before is None else before.databases.get(path, ())
+        database = _DatabaseCopy(archive, path, earlier, checks, progress)
+        if offered := source.use(path, database.copy):
+            found[path] = [database.saved[part] for part in offered]
     for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
         state = state.without_database(path)
@@ -46,31 +48,66 @@ def back_up(
     return generation
 
 
-def _lacking(archive: Archive, database: str, files: tuple[DataFile, ...]) -> set[DataFile]:
+def _lacking(archive: Archive, database: str, files: Iterable[DataFile]) -> list[DataFile]:
     stored = archive.place.sizes(f"{FILES}/{database}")
-    return {file for file in files if stored.get(file.name) != file.size}
+    return [file for file in files if stored.get(file.name) != file.size]
 
 
-def _copy(archive: Archive, checks: CheckPlan, progress: Progress, database: str, part: OfferedPart) -> None:
-    place, copies = archive.place, archived(part.content).files
-    lacking = _lacking(archive, database, copies)
-    due = (
-        [] if place.checks_itself else checks.due_files(database, Part(part.node, archived(part.content), part.buckets))
-    )
-    to_check = [file for file in due if file not in lacking]
-    progress.begin(f"checking {database}", sum(file.size for file in to_check))
-    for file in to_check:
-        if discard_if_damaged(place.disk, file, path_of(file)):
-            progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
-            lacking.add(file)
-        progress.advance(file.size)
-    progress.begin(database, sum(file.size for file in lacking))
-    for file, copy in zip(part.content.files, copies, strict=True):
-        if copy in lacking:
-            place.disk.remove(path_of(copy))  # it may have been cut short
-            part.pull(file, place.disk, path_of(copy), progress.advance)
-            place.store(path_of(copy))
-            archive.copied_bytes += file.size
+class _DatabaseCopy:
+    """Brings the files of one database into the archive. If a replica fails, `copy` gets the part of another one."""
+
+    def __init__(
+        self, archive: Archive, database: str, earlier: Sequence[Part], checks: CheckPlan, progress: Progress
+    ) -> None:
+        self.saved: dict[OfferedPart, Part] = {}
+        """What the new generation has for each part that was copied."""
+        self._archive = archive
+        self._database = database
+        self._earlier = earlier
+        self._checks = checks
+        self._progress = progress
+        self._whole: set[str] = set()
+        """The names of the files that this run has read or copied. An offer may end meanwhile, so they are noted."""
+
+    def copy(self, offered: OfferedPart) -> None:
+        sources = {file.digest: file for file in offered.content.files}
+        unusable: set[str] = set()
+        while True:
+            part = part_to_save(self._database, offered, self._earlier, unusable)
+            self._discard_damaged(part)
+            lacking = _lacking(self._archive, self._database, part.content.files)
+            lost = {file.directory_path for file in lacking if file.digest not in sources}
+            if not lost:
+                break
+            # The replica has these points in other files. The next plan takes them.
+            unusable |= lost
+        self._progress.begin(self._database, sum(file.size for file in lacking))
+        for file in lacking:
+            self._pull(offered, sources[file.digest], file)
+        self.saved[offered] = part
+
+    def _discard_damaged(self, part: Part) -> None:
+        place = self._archive.place
+        if place.checks_itself:
+            return
+        due = [file for file in self._checks.due_files(self._database, part) if file.name not in self._whole]
+        lacking = set(_lacking(self._archive, self._database, due))
+        present = [file for file in due if file not in lacking]
+        self._progress.begin(f"checking {self._database}", sum(file.size for file in present))
+        for file in present:
+            if discard_if_damaged(place.disk, file, path_of(file)):
+                self._progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
+            else:
+                self._whole.add(file.name)
+            self._progress.advance(file.size)
+
+    def _pull(self, offered: OfferedPart, source: DataFile, file: DataFile) -> None:
+        place = self._archive.place
+        place.disk.remove(path_of(file))  # it may have been cut short
+        offered.pull(source, place.disk, path_of(file), self._progress.advance)
+        place.store(path_of(file))
+        self._archive.copied_bytes += file.size
+        self._whole.add(file.name)
 
 
 def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption, list[str]]]:

@@ -3,8 +3,8 @@
 The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
 """
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
@@ -12,8 +12,10 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_ex
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
@@ -21,6 +23,7 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.precision import LEAST_TIME
 
 ALL_BUCKETS = frozenset(range(BUCKETS))
@@ -30,21 +33,28 @@ ALL_BUCKETS = frozenset(range(BUCKETS))
 class Part:
     """The devices of some buckets after one entry of their group's log. Its files may have rows of others, too.
 
-    `node` is the replica that has these files. A database that is not spread has one part with all buckets.
+    `node` is the replica that has most of these files. A database that is not spread has one part with all buckets.
     """
 
     node: int
     content: MoveContent
     buckets: Buckets
+    checksums: Mapping[int, Checksum] = field(default_factory=dict)
+    """Those that the replica knew, by the first time of each period. They also cover rows of other buckets."""
+
+    def periods(self) -> list[PeriodSummary]:
+        return [period.summary(self.checksums.get(period.first)) for period in periods_of(self.content.files, ())]
 
     def widened_series(self) -> WidenedSeries:
         return next((database.widened for database in self.content.databases), NONE_WIDENED)
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class OfferedPart(Part):
     read: Callable[[DataFile, int], bytes]
     """Returns some bytes of a file from an offset on."""
+    history: RemoteHistory | None = None
+    """The offer of a running node."""
 
     def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
         """Make a verified copy of one of its files."""
@@ -59,9 +69,18 @@ class OfferedPart(Part):
 
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
     """What a store has of some buckets of a database. Another generation than that of `state` does not count."""
+    if not has_database(manifest, state, database):
+        return MoveContent(manifest.covered)
+    return content_of_buckets(manifest, database, buckets)
+
+
+def has_database(manifest: Manifest, state: MetaState, database: str) -> bool:
     generation = state.generation_of(database)
-    held = [each.path for each in manifest.databases if (each.path, each.generation) == (database, generation)]
-    return of_buckets(move_content_of(manifest, held), {database: None if buckets == ALL_BUCKETS else buckets})
+    return any((each.path, each.generation) == (database, generation) for each in manifest.databases)
+
+
+def content_of_buckets(manifest: Manifest, database: str, buckets: Buckets) -> MoveContent:
+    return of_buckets(move_content_of(manifest, [database]), {database: None if buckets == ALL_BUCKETS else buckets})
 
 
 def uncovered(parts: Iterable[Part]) -> Buckets:

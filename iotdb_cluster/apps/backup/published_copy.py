@@ -24,6 +24,7 @@ from pathlib import Path
 from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, day_of, directory_of
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.apps.backup.published_devices import PublishedDevice
+from iotdb_cluster.apps.backup.published_periods import PublishedPeriod, PublishedPeriods
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.lost_files import FileLoss
 
@@ -56,6 +57,7 @@ class Record:
     """The last time whose points the copy keeps, by device or pattern."""
     devices: dict[str, PublishedDevice] | None = None
     """None before 0.8."""
+    periods: PublishedPeriods = field(default_factory=dict)
 
 
 class PublishedCopy:
@@ -178,6 +180,7 @@ def _decoded_record(data: bytes) -> Record:
             columns=str(loose.columns),
             expired={rule: int(time) for rule, time in loose.expired.items()},
             devices=None if loose.devices is None else _decoded_devices(loose.devices),
+            periods={buckets: list(map(_decoded_period, listed)) for buckets, listed in loose.periods.items()},
         )
     except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
         return Record()
@@ -187,3 +190,10 @@ def _decoded_devices(found: dict[str, PublishedDevice]) -> dict[str, PublishedDe
     return {
         device: PublishedDevice(str(digest), int(first), int(last)) for device, (digest, first, last) in found.items()
     }
+
+
+def _decoded_period(found: PublishedPeriod) -> PublishedPeriod:
+    first, last, points, total = found
+    if points is None or total is None:
+        return PublishedPeriod(int(first), int(last))
+    return PublishedPeriod(int(first), int(last), int(points), int(total))

@@ -1,7 +1,7 @@
 """Brings a copy for analysts up to date (docs/analyse.md).
 
-A day is made again if a data file or a deletion that concerns it is new or gone, or if one of its devices has changed.
-It is replaced only if it differs.
+A day is made again if a data file or a deletion that concerns it is new or gone, unless checksums show that its points
+are the same. It is also made again if one of its devices has changed. It is replaced only if it differs.
 """
 
 import hashlib
@@ -22,6 +22,7 @@ from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, lo
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.apps.backup.published_devices import PublishedDevices
+from iotdb_cluster.apps.backup.published_periods import periods_in, times_that_may_differ
 from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
@@ -128,7 +129,11 @@ class Publisher:
             *update.devices.outdated_days(),
             *((day, day) for day in update.days.symmetric_difference(before.days)),
         ]
-        spans += [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
+        periods = periods_in(parts)
+        all_inputs = inputs | before.inputs
+        with_other_files = [all_inputs[key] for key in inputs.keys() ^ before.inputs.keys()]
+        doubtful = times_that_may_differ(before.periods, periods)
+        spans += _common(with_other_files, [(form.day_at(first), form.day_at(last)) for first, last in doubtful])
         if not self._has_same_columns(before, path, form, parts):
             spans = [ALL_DAYS]
         elif before.devices is None:
@@ -162,6 +167,7 @@ class Publisher:
             columns=self._columns_digest(form),
             expired=update.expired,
             devices=update.devices.to_record(keeps_deleted=self.copy.keeps_expired),
+            periods=periods,
         )
         self.copy.save(path, after)
 
@@ -244,6 +250,11 @@ class Publisher:
             copy.remove_day(path, day)
             update.days.remove(day)
             update.changed.add(day)
+
+
+def _common(some: Iterable[Span], others: Iterable[Span]) -> list[Span]:
+    """The days that are in one of `some`, and in one of `others`."""
+    return spans_without([*spans_without(some), *spans_without(others)])
 
 
 def _last_expired_day(expired: dict[str, int], form: DayFormat) -> int:

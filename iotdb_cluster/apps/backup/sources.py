@@ -1,25 +1,29 @@
 """Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from operator import attrgetter
 from time import sleep
 from typing import Any, Protocol, TypeVar
 
-from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, uncovered
+from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, has_database, uncovered
 from iotdb_cluster.client.connections.failover import parse_address
 from iotdb_cluster.client.connections.logins import Account, Login, Logins
 from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode
-from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
+from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.periods import Checksum
 
 T = TypeVar("T")
 Work = Callable[[OfferedPart], None]
@@ -83,13 +87,12 @@ def state_of(calls: Calls) -> MetaState:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Offer:
-    """The store of one replica, and where its files are there."""
+    """The store of one replica."""
 
     group: int
     node: int
-    manifest: Manifest
+    history: RemoteHistory
     slots: GroupSlots
-    paths: Mapping[str, str]
     dropped: set[str]
 
 
@@ -164,11 +167,25 @@ class RunningCluster:
         if not (buckets := self._served(offer, path) & left):
             self._offers.remove(offer)
             raise SlotMoving(f"{path} moves to other nodes")
-        content = content_in(offer.manifest, self.state, path, buckets)
+        self._in_use = offer
+        manifest, checksums = drive(self._listed(offer.history, path), MonotonicClock())
+        content = content_in(manifest, self.state, path, buckets)
         # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
         if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.databases):
             self._doubtful.add(path)
-        return OfferedPart(offer.node, content, buckets, partial(self._read, offer))
+        return OfferedPart(
+            offer.node, content, buckets, checksums, read=partial(self._read, offer), history=offer.history
+        )
+
+    async def _listed(self, history: RemoteHistory, path: str) -> tuple[Manifest, dict[int, Checksum]]:
+        """The manifest of an offer with the files of one database, and the known checksums of its periods."""
+        head = history.manifest
+        summaries = await history.periods(path) if has_database(head, self.state, path) else []
+        periods = await history.periods_with_files(path, summaries) if summaries else []
+        files = sorted((file for period in periods for file in period.files), key=attrgetter("version", "name"))
+        databases = tuple(replace(each, files=tuple(files)) for each in head.databases if each.path == path)
+        checksums = {each.first: each.checksum for each in summaries if each.checksum is not None}
+        return replace(head, databases=databases), checksums
 
     def _served(self, offer: _Offer, path: str) -> Buckets:
         """The offer decides, because the database may have been spread or moved since `state`."""
@@ -180,14 +197,18 @@ class RunningCluster:
 
     def _new_offer(self, path: str, bucket: int) -> _Offer:
         group = self.state.group_of_bucket(path, bucket)
-        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None)
-        image, self.preferred[group] = decode_data_snapshot(answer.snapshot), answer.node
-        paths = {"/".join(file.path.split("/")[-2:]): file.path for _, slot in image.slots for file in slot.files}
-        manifest = decode_snapshot(image.extension)
-        self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths, self._dropped()))
+        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None, True)
+        self.preferred[group] = answer.node
+        history = RemoteHistory.of(answer.snapshot, self._ask)
+        self._offers.append(_Offer(group, answer.node, history, slots_in(history.manifest.context), self._dropped()))
         return self._offers[-1]
 
+    async def _ask(self, node: Node, request: bytes) -> bytes:
+        page: bytes = self._calls.call("backupPeriods", node.identifier, request)
+        return page
+
     def _read(self, offer: _Offer, file: DataFile, offset: int) -> bytes:
-        path, self._in_use = offer.paths[file.directory_path], offer
+        self._in_use = offer
+        path = offer.history.path_of(file)
         chunk: bytes = self._calls.call("backupRead", offer.node, path, offset, timeout_ms=READ_TIMEOUT_MS)
         return chunk

@@ -125,7 +125,7 @@ class StoppedNodes:
             # An older replica that lacks the database must not make it look empty.
             if buckets and (each is self._newest[group] or content.databases):
                 try:
-                    work(part := OfferedPart(each.node, content, buckets, partial(self._read, each)))
+                    work(part := OfferedPart(each.node, content, buckets, read=partial(self._read, each)))
                 except (MalformedInput, Corruption) as error:
                     has_met_damage = True
                     what = error.what if isinstance(error, Corruption) else error.message

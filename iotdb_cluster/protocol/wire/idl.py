@@ -133,7 +133,7 @@ def _type(spec: Any) -> FieldType:
 
 OPTIONAL_ARGUMENTS = {
     "reportRefusal": {"code"},
-    "backupOffer": {"bucket"},
+    "backupOffer": {"bucket", "isPaged"},
     "backupStep": {"groupLimit"},
     "committedHistory": {"header"},
     "endQuery": {"header"},

@@ -89,12 +89,18 @@ class BackupService:
         return structs.CatalogAnswer(state=encode_state(state), nodes=nodes, createdAt=created_at)
 
     async def offer(
-        self, session_id: int, database: str, preferred: int, bucket: int | None, session: Session
+        self,
+        session_id: int,
+        database: str,
+        preferred: int,
+        bucket: int | None,
+        is_paged: bool | None,
+        session: Session,
     ) -> structs.OfferAnswer:
         """Let a member of a bucket's group flush everything that was acknowledged, and offer its files.
 
         Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
-        A negative number names a member to ask last.
+        A negative number names a member to ask last. With `is_paged`, the offer may leave its files to `list_periods`.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
             deadline, me = self._admitted(session), self._context.me.identifier
@@ -108,7 +114,7 @@ class BackupService:
             refusal: RequestError | None = None
             for node in members:
                 try:
-                    snapshot = await self._offer(node, group, index, deadline)
+                    snapshot = await self._offer(node, group, index, deadline, is_paged=bool(is_paged))
                     return structs.OfferAnswer(node=node.identifier, snapshot=snapshot)
                 except RequestError as error:
                     refusal = error
@@ -127,24 +133,35 @@ class BackupService:
 
         return await self._node.group_client.any_member(group, ask, deadline)
 
-    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline) -> bytes:
+    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline, *, is_paged: bool) -> bytes:
         if node.identifier != self._context.me.identifier:
-            return await self._context.peers.offer_store(node, group, index)
+            return await self._context.peers.offer_store(node, group, index, is_paged=is_paged)
         member = self._node.groups.serving(group)
         if member is None:
             raise FilesUnavailable(f"the replica of {node} is still empty")
-        return await member.offers.offer_store(index, deadline)
+        return await member.offers.offer_store(index, deadline, is_paged=is_paged)
+
+    async def list_periods(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
+        """A page of the periods that a node has offered."""
+        self._admitted(session)
+        if identifier == self._context.me.identifier:
+            return self._parts.offered_files.list_periods(request)
+        return await self._context.peers.list_periods(self._offering_node(identifier), request)
 
     async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
         """A part of a file that a node has offered."""
         context, deadline = self._context, self._admitted(session)
         if identifier == context.me.identifier:
             return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
-        node = context.address_book.find(NodeId(identifier))
-        if node is None:
-            raise FilesUnavailable(f"node {identifier} has left the cluster")
+        node = self._offering_node(identifier)
         left_ms = deadline.left_ms(context.clock.now_ms())
         return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
+
+    def _offering_node(self, identifier: int) -> Node:
+        node = self._context.address_book.find(NodeId(identifier))
+        if node is None:
+            raise FilesUnavailable(f"node {identifier} has left the cluster")
+        return node
 
     async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
         """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""

@@ -181,6 +181,7 @@ def client_service(
         "pipeRemovals": Method(pipes.removals, SESSION, pipe_refusal),
         "backupCatalog": Method(backups.catalog, SESSION),
         "backupOffer": Method(backups.offer, SESSION),
+        "backupPeriods": Method(backups.list_periods, SESSION),
         "backupRead": Method(backups.read, SESSION),
         "backupStep": Method(backups.log_step, SESSION),
         "restorePlans": Method(backups.restore, SESSION),
