@@ -37,9 +37,12 @@ SILENT_VALUE = 1.5
 _FIRST_NUMBER = 1_000
 """The names and versions of the built files begin here, after those of a cluster's first flushes."""
 
+_QUIET_SHARE = 0.08
+"""A node that uses less of a core, and writes no file, only compares checksums."""
 _QUIET_S = 5
-_QUIET_MS = 400
-"""A node that uses less CPU time in so many seconds, and writes no file, only compares checksums."""
+_LONG_QUIET_S = 60
+_LONG_WORK_S = 300
+"""Background work that has lasted so long may pause between its jobs, so the nodes must be quiet for longer."""
 _SETTLE_TIMEOUT_S = 4 * 3_600
 
 
@@ -118,6 +121,7 @@ def create_series(cluster: Cluster, plant: Plant, begin_ms: int) -> None:
 def wait_until_settled(cluster: Cluster) -> None:
     """Wait until the nodes have migrated and merged their files. The check of all checksums goes on for hours."""
     nodes = cluster.local.nodes
+    began_at_s = time.monotonic()
 
     def directories() -> dict[Path, int]:
         found = [
@@ -127,8 +131,9 @@ def wait_until_settled(cluster: Cluster) -> None:
 
     def is_settled() -> bool:
         before = directories()
-        used_ms = cluster.cpu_ms(partial(time.sleep, _QUIET_S))
-        return used_ms < _QUIET_MS * len(nodes) and directories() == before
+        quiet_s = _QUIET_S if time.monotonic() - began_at_s < _LONG_WORK_S else _LONG_QUIET_S
+        used_s = cluster.cpu_ms(partial(time.sleep, quiet_s)) / 1000
+        return used_s < _QUIET_SHARE * quiet_s * len(nodes) and directories() == before
 
     wait_for(is_settled, "the nodes have migrated and merged their files", _SETTLE_TIMEOUT_S)
 
