@@ -1,5 +1,6 @@
 """Summaries follow the files, take no room that is needed, and never make an answer wrong."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from iotdb_cluster.server.query.scan.summary_builder import build_summary
 from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -51,6 +53,20 @@ def opened_for_sum(aged, expected, **options):
     return len(aged.disk.opened_data_files)
 
 
+def summarize_unmerged(aged):
+    """Flush, and write the first summary again before compaction has seen the new file."""
+    aged.flush()
+    with aged.store.pinned_files("root.a") as (files, access):
+        content = build_summary("root.a", files, access, (LEAST_TIME, 4 * DAY - 1), lambda: None)
+    aged.store.summaries.add("root.a", encode_summary(content))
+
+
+def widen_load(aged):
+    for step in (WidenStep.WATCH, WidenStep.FINISH):
+        aged.write(WidenPlan(f"{PUMPS[0]}.load", DataType.DOUBLE, step, "a"))
+    return "load", DataType.DOUBLE
+
+
 def test_a_late_point_counts_at_once_and_only_its_summary_is_written_again(aged):
     before = aged.summary_paths
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_005])}, [5]))
@@ -77,11 +93,7 @@ def test_deleted_points_do_not_return_from_a_summary(aged):
 def test_points_that_were_written_after_a_deletion_count(aged):
     aged.write(DeletePlan(4 * DAY - 1, f"{PUMPS[0]}.load"))
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_000])}, [5]))
-    aged.flush()
-    with aged.store.pinned_files("root.a") as (files, access):
-        aged.store.summaries.add(
-            "root.a", encode_summary(build_summary("root.a", files, access, (0, 63), lambda: None))
-        )
+    summarize_unmerged(aged)
     assert sum(TIMES[4 * DAY :]) + 1_000 == total(aged)
 
 
@@ -92,14 +104,31 @@ def test_a_deleted_series_does_not_slow_down_the_others(aged):
 
 
 def test_a_widened_series_is_answered_in_its_new_type(aged):
-    aged.write(
-        *[WidenPlan(f"{PUMPS[0]}.load", DataType.DOUBLE, step, "a") for step in (WidenStep.WATCH, WidenStep.FINISH)]
-    )
+    wide = widen_load(aged)
     aged.flush()
-    wide = "load", DataType.DOUBLE
-    assert 2 == opened_for_sum(
-        aged, sum(range(DAY - 1, DAYS * DAY, DAY)), key=wide, function=PartialFunction.GREATEST, width=DAY
-    )
+    greatest_of_days = range(DAY - 1, DAYS * DAY, DAY)
+    assert 2 == opened_for_sum(aged, sum(greatest_of_days), key=wide, function=PartialFunction.GREATEST, width=DAY)
+
+
+def test_a_point_that_was_replaced_in_a_wider_type_counts_once(aged):
+    wide = widen_load(aged)
+    aged.write(tablet(PUMPS[0], {"load": (DataType.DOUBLE, [5.5])}, [5]))
+    summarize_unmerged(aged)
+    assert sum(TIMES) + 0.5 == total(aged, key=wide)
+
+
+def test_a_row_in_two_files_counts_once(aged):
+    aged.write(tablet(PUMPS[0], {"alarm": (LOAD[1], [1])}, [5]))
+    summarize_unmerged(aged)
+    assert len(TIMES) == total(aged, PartialFunction.COUNT, key=None)
+
+
+def test_a_search_by_value_skips_no_time_at_which_a_replaced_value_would_match(aged):
+    aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [0, 0, 0, 0])}, [*range(DAY + 4, DAY + 8)]))
+    summarize_unmerged(aged)
+    is_old_value = Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.LONG, DAY + 5))
+    with closing(aged.store.open_series(f"{PUMPS[0]}.load")) as reader:
+        assert not any(first <= DAY + 5 <= last for first, last in reader.unmatched(is_old_value))
 
 
 @pytest.mark.slow
