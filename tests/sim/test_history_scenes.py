@@ -173,4 +173,4 @@ def test_three_disks_that_are_80_percent_full_survive_a_return_a_repair_an_addit
     scene.interrupt(lambda: scene._objection() is not None, fourth, third)
     scene.balanced()
     scene.compare_all_replicas()
-    assert [second, third, fourth] == scene.nodes
+    assert {second.host, third.host, fourth.host} == {node.ip for node in scene.growing.roster().nodes}
