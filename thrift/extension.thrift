@@ -544,6 +544,8 @@ struct ClaimedTagKeys {
   3: optional list<PathKeys> found
   /** false for a database of a release in which retention policies shared their series */
   4: required bool separatesPolicies
+  /** whether the user may write anywhere in the database; nodes before 0.8.0 leave it out */
+  5: optional bool mayWrite
 }
 
 struct SchemaVersionAnswer {

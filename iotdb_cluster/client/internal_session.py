@@ -12,7 +12,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
-from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
+from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
 
 log = structlog.get_logger()
 
@@ -37,17 +37,21 @@ class InternalSession(Session):
         *,
         forwarded: Mapping[str, str] = _NOT_FORWARDED,
         reports_refusals: bool = False,
+        only_writes: bool = False,
         has_strong_reads: bool = False,
     ) -> None:
         """Replace the options of all later logins.
 
         - `forwarded` names the client for which this session acts, as `forwarded_for` returns it.
         - With `reports_refusals`, the node neither lists nor counts refused writes. The caller uses `report_refusal`.
+        - With `only_writes`, the node lists a failed login as a refused write.
         - With `has_strong_reads`, the node's default level of consistency does not apply.
         """
         configuration = dict(forwarded)
         if reports_refusals:
             configuration[REPORTS_REFUSALS] = "true"
+        if only_writes:
+            configuration[ONLY_WRITES] = "true"
         if has_strong_reads:
             configuration[STRONG_READS] = "true"
         self._forwarded = forwarded

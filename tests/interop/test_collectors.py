@@ -3,13 +3,17 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from iotdb_cluster.apps.gateway import sessions
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.apps.gateway.rig import Http
@@ -24,12 +28,12 @@ def tool(name: str, source: str) -> pytest.MarkDecorator:
 
 
 @contextmanager
-def running(command: Sequence[str], log: Path, **variables: str) -> Iterator[None]:
+def running(command: Sequence[str], log: Path, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
     """A process until the end of the block; what it says goes to `log`."""
     with log.open("wb") as said:
         process = subprocess.Popen(command, stdout=said, stderr=said, env=os.environ | variables)
     try:
-        yield
+        yield process
     finally:
         process.terminate()
         process.wait(20)
@@ -129,6 +133,74 @@ def test_telegraf(http: Http, session: Session, tmp_path: Path, output: str, dat
         wait_for(lambda: len(rows(session, written)) >= 3, "Telegraf writes")
     assert 'it\'s "fine"' == rows(session, written)[0][1]
     assert " E! " not in (tmp_path / "log").read_text()
+
+
+COUNTER = """\
+[agent]
+  interval = "100ms"
+  flush_interval = "200ms"
+  metric_batch_size = 4
+  precision = "1ms"
+  omit_hostname = true
+[[inputs.mock]]
+  metric_name = "press"
+  interval = "500ms"
+  [[inputs.mock.step]]
+    name = "n"
+    start = 1.0
+    step = 1.0
+[[inputs.mock]]
+  metric_name = "oven"
+  [[inputs.mock.constant]]
+    name = "forbidden"
+    value = 1
+[[outputs.influxdb_v2]]
+  urls = ["{url}"]
+  organization = "any"
+  bucket = "rotation"
+  token = "{user}:first"
+"""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(TELEGRAF_INSTALL_S + 120)
+def test_telegraf_loses_no_permitted_point_in_a_change_of_passwords(
+    http: Http, session: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The steps of docs/security.md, "An account for a collector". Most batches have only forbidden lines."""
+    monkeypatch.setattr(sessions, "LOGIN_MAX_S", 0.5)
+    config = tmp_path / "telegraf.conf"
+
+    def create(user: str) -> None:
+        session.execute(f"CREATE USER {user} 'first'")
+        session.execute(f"GRANT USER {user} PRIVILEGES INSERT_TIMESERIES ON root.rotation.press")
+        config.write_text(COUNTER.format(url=http.url, user=user))
+
+    def points() -> list[tuple[Any, ...]]:
+        return rows(session, "SELECT n FROM root.rotation.press")
+
+    def wait_for_more_points() -> None:
+        count = len(points())
+        wait_for(lambda: len(points()) >= count + 4, "Telegraf writes")
+
+    def failed_logins() -> int:
+        return sum(row[3] for row in session.query("SHOW REFUSED WRITES") if "the password is wrong" in row[-1])
+
+    create("telegraf")
+    with running([str(telegraf()), "--config", str(config)], tmp_path / "log") as process:
+        wait_for_more_points()
+        session.execute("ALTER USER telegraf SET PASSWORD 'second'")
+        wait_for(lambda: failed_logins() >= 8, "the failed logins are listed")
+        session.execute("ALTER USER telegraf SET PASSWORD 'first'")
+        wait_for_more_points()
+        create("telegraf2")
+        process.send_signal(signal.SIGHUP)
+        wait_for(lambda: [value for _, value in points()].count(1.0) == 2, "the counter begins again after the reload")
+        session.execute("DROP USER telegraf")
+        wait_for_more_points()
+    values = [value for _, value in points()]
+    assert 1.0 == values[0]
+    assert [1.0] == [after for before, after in pairwise(values) if after != before + 1]
 
 
 HOME_ASSISTANT = """\

@@ -136,9 +136,12 @@ class Call:
 
     @contextmanager
     def session_for_rows(self) -> Iterator[PooledSession]:
-        """A session for a request that only writes rows. An error of the block is reported for SHOW REFUSED WRITES."""
+        """A session for a request that only writes rows. SHOW REFUSED WRITES gets a failed login, or an error."""
+        sessions = self.gateway.sessions
         timeout_ms = self.gateway.settings.write_timeout_ms
-        with self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False) as session:
+        if self.claimed_account is None and self.browser is None:
+            sessions.report_missing_login(self.client, timeout_ms)
+        with sessions.of(self.account, timeout_ms, self.client, only_writes=True) as session:
             try:
                 yield session
             except HttpRefused as error:

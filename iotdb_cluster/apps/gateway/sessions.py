@@ -3,7 +3,7 @@
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from iotdb_cluster.client.connections.failover import Address
@@ -88,8 +88,9 @@ class PooledSession(TransferSession):
     def has_expired(self, now_s: float) -> bool:
         return now_s - self.used_at_s >= IDLE_S or now_s - self.created_at_s >= AGE_MAX_S
 
-    def log_in_for(self, client: str, key: str) -> None:
-        self.set_login_options(forwarded=forwarded_for(client, key) if key else {}, reports_refusals=True)
+    def log_in_for(self, client: str, key: str, *, only_writes: bool) -> None:
+        forwarded = forwarded_for(client, key) if key else {}
+        self.set_login_options(forwarded=forwarded, reports_refusals=True, only_writes=only_writes)
         self.open()
 
 
@@ -113,6 +114,7 @@ class Sessions:
         self._guard = threading.Lock()
         self._idle: dict[tuple[Account, int], list[PooledSession]] = {}
         self._in_use = 0
+        self._report_turn = threading.Lock()
         self._accepted: BoundedCache[int, bool] = BoundedCache(ACCEPTED_MAX_COUNT)
 
     def __len__(self) -> int:
@@ -130,24 +132,24 @@ class Sessions:
         timeout_ms: int,
         client: str = "",
         *,
-        is_audited: bool = True,
+        only_writes: bool = False,
         departure: Departure | None = None,
     ) -> Iterator[PooledSession]:
         """A logged-in session that no other request uses until the block ends.
 
-        `client` is the address of the request. If it `is_audited`, the node must know that address. Thousands of
-        collectors share their sessions instead. Raises `Busy` if too many sessions are in use.
+        `client` is the address of the request, which the node must know for its audit log. A request that `only_writes`
+        is not audited, so thousands of collectors share their sessions. Raises `Busy` if too many sessions are in use.
         """
         taken = self._take(account, timeout_ms)
         taken.departure = departure or Departure()
         is_open = is_usable = False
         try:
-            if self._now_s() - taken.logged_in_at_s >= LOGIN_MAX_S or (is_audited and taken.client != client):
+            if self._now_s() - taken.logged_in_at_s >= LOGIN_MAX_S or (not only_writes and taken.client != client):
                 taken.drop()
                 taken.logged_in_at_s, taken.client = self._now_s(), client
             elif taken.client != client:
                 taken.client = None
-            taken.log_in_for(client, self._key)
+            taken.log_in_for(client, self._key, only_writes=only_writes)
             self._accepted.put(_login_key(account), True)
             is_open = True
             yield taken
@@ -168,6 +170,15 @@ class Sessions:
                     self._idle.setdefault((account, timeout_ms), []).append(taken)
             if not is_usable:
                 taken.drop()
+
+    def report_missing_login(self, client: str, timeout_ms: int) -> None:
+        """Have a node list a write that came without a login. Anybody can send those, so one runs at a time."""
+        if self._report_turn.acquire(blocking=False):
+            try:
+                with suppress(RequestError), self.of(Account("", ""), timeout_ms, client, only_writes=True):
+                    pass  # The login fails, and is the report.
+            finally:
+                self._report_turn.release()
 
     def close(self) -> None:
         """Log out all idle sessions."""

@@ -2,8 +2,9 @@
 
 import re
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cache, partial
 from itertools import accumulate
 from typing import NamedTuple
 
@@ -61,7 +62,7 @@ def write_joined(
     except RequestError as error:
         own_results: list[Outcome | RequestError] = [error] * len(chosen)
     else:
-        own_results = joined.divided(outcome, row_errors)
+        own_results = joined.divided(outcome, row_errors, cache(partial(writer.paths.may_write, session, path)))
     for position, result in zip(chosen, own_results, strict=True):
         results[position] = result
     return results
@@ -90,7 +91,9 @@ class _Joined:
             times[row] = cluster.from_ns(bodies[self._body_of(batch.line_numbers[row])].arrival_ns)
         return replace(batch, rows=replace(batch.rows, times=times))
 
-    def divided(self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]]) -> list[Outcome | RequestError]:
+    def divided(
+        self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]], may_write: Callable[[], bool | None]
+    ) -> list[Outcome | RequestError]:
         """The result of each body. `row_errors` has the errors of whole rows for each batch."""
         outcomes = [Outcome() for _ in self._first_lines]
         for line, reason in outcome.refused.items():
@@ -106,7 +109,7 @@ class _Joined:
                     errors_of[self._body_of(line)].append(errors.get(row))
             for body, own in enumerate(errors_of):
                 try:
-                    check_permitted(list(filter(None, own)), len(own))
+                    check_permitted(list(filter(None, own)), len(own), may_write)
                 except RequestError as error:
                     results[body] = error
         for line, failure in (outcome.failures or {}).items():

@@ -88,6 +88,10 @@ class DevicePaths:
             log.warning("retention_policy_ignored", database=database, policy=policy, reason=advice)
         return path
 
+    def may_write(self, session: Session, path: str) -> bool | None:
+        """Whether the user may write anywhere in the database at `path`. None if the node is too old to tell."""
+        return session.claim_tag_keys(path, (), self._cached(path).version).mayWrite
+
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
         """Like `devices`, but it does not ask the cluster whether they are still right. None unless all are known."""
         database = self._cached(path)

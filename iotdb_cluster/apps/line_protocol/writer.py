@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -73,10 +74,19 @@ class Outcome:
             raise next(iter(errors.values()))
 
 
-def check_permitted(row_errors: Sequence[RequestError], row_count: int) -> None:
-    """Raise the first error if the user may write none of the rows of a request."""
+def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_write: Callable[[], bool | None]) -> None:
+    """Raise the first lack of a privilege if the user may write nowhere in the database, as `may_write` tells.
+
+    A collector repeats such a batch, and sends no other meanwhile. That saves its lines until the grant comes. But if
+    some paths are permitted, one batch that happens to have none of them would hold up all later lines.
+    """
     denied = [error for error in row_errors if error.code == StatusCode.NO_PERMISSION_ERROR]
-    if denied and len(denied) == row_count:
+    if not denied:
+        return
+    is_permitted = may_write()
+    if is_permitted is None:
+        is_permitted = len(denied) < row_count
+    if not is_permitted:
         raise denied[0]
 
 
@@ -104,8 +114,8 @@ class LineWriter:
     ) -> Outcome:
         """Write whole lines. For each series and time, the last value counts.
 
-        Raises `RequestError` if the user may write none of the lines, or if they should be sent again. That is harmless
-        even if some were written.
+        Raises `RequestError` if the user may write nowhere in the database, or if the lines should be sent again. That
+        is harmless even if some were written.
         """
         path = self.paths.database_path(session, database, policy)
         outcome = Outcome()
@@ -117,7 +127,7 @@ class LineWriter:
             outcome.refused |= batch.refused
             row_count += len(batch.rows)
             row_errors += self.write_batch(session, path, batch, outcome).values()
-        check_permitted(row_errors, row_count)
+        check_permitted(row_errors, row_count, partial(self.paths.may_write, session, path))
         return outcome
 
     def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:

@@ -20,7 +20,7 @@ class SubscriberSession(TransferSession):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.set_login_options(reports_refusals=True)
+        self.set_login_options(reports_refusals=True, only_writes=True)
 
     def probe(self, points: Sequence[Point]) -> dict[int, RequestError]:
         """Ask for the types of series, without the right to read. Returns a refusal for each point.

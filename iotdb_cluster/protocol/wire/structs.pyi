@@ -44,6 +44,7 @@ class ClaimedTagKeys(_Struct):
     version: int
     found: Sequence[PathKeys] | None = ...
     separatesPolicies: bool
+    mayWrite: bool | None = ...
 
 class CommittedHistory(_Struct):
     history: bytes

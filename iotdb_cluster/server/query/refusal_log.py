@@ -9,6 +9,11 @@ from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, Refu
 ENTRIES_MAX_COUNT = 500
 ENTRIES_OF_CLIENT_MAX_COUNT = 20
 """So one broken collector cannot push out the entries of all others."""
+FAILED_LOGINS_MAX_COUNT = 100
+"""Anybody can cause these entries. So they have a share, and cannot push out all those of real users."""
+
+_UNPROVEN = b"?"
+"""No user has this identity."""
 
 _NUMBER = re.compile(r"(?<![\w.`-])-?[0-9][0-9.:TZ+-]*")
 """A value, a time or a line number, but no part of a path."""
@@ -19,6 +24,11 @@ class Writer(NamedTuple):
 
     user: str
     identity: bytes
+
+    @classmethod
+    def unproven(cls, user: str) -> "Writer":
+        """Somebody whose login has failed. Only those who see all entries see these."""
+        return cls(user, _UNPROVEN)
 
 
 class _Key(NamedTuple):
@@ -62,7 +72,10 @@ class RefusalLog:
 
     def _make_room(self, writer: Writer, address: str) -> None:
         own = [key for key in self._entries if key.address == address and key.writer == writer]
+        failed_logins = [key for key in self._entries if key.writer.identity == _UNPROVEN]
         if len(own) >= ENTRIES_OF_CLIENT_MAX_COUNT:
             del self._entries[own[0]]
+        elif writer.identity == _UNPROVEN and len(failed_logins) >= FAILED_LOGINS_MAX_COUNT:
+            del self._entries[failed_logins[0]]
         elif len(self._entries) >= ENTRIES_MAX_COUNT:
             del self._entries[next(iter(self._entries))]

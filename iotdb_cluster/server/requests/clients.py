@@ -12,9 +12,9 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
 from iotdb_cluster.server.requests.ingest.parts import region_numbers
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
-from iotdb_cluster.server.requests.logins import Logins
+from iotdb_cluster.server.requests.logins import Logins, WrongLogin
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
-from iotdb_cluster.server.requests.refusals import record_causes
+from iotdb_cluster.server.requests.refusals import record_causes, record_failed_login
 from iotdb_cluster.server.requests.sessions import Caller, Session, Sessions
 from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.writes import Writes
@@ -24,7 +24,7 @@ from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import PROGRESS_NOTES, SQL, WAIT_MAX, ClientProtocol
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
-from iotdb_cluster.types.status.refused_writes import REPORTS_REFUSALS
+from iotdb_cluster.types.status.refused_writes import ONLY_WRITES, REPORTS_REFUSALS
 
 Address = tuple[str, int]
 
@@ -63,7 +63,14 @@ class Clients:
         """Open a session; raises `WrongLogin`."""
         await self._learn_accounts()
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
-        login = await self._logins.check(address, username or "", password or "")
+        try:
+            if ONLY_WRITES in configuration and not username:
+                raise WrongLogin("the write has no user name")  # This is no guess, so it needs no hash and no delay.
+            login = await self._logins.check(address, username or "", password or "")
+        except WrongLogin:
+            if ONLY_WRITES in configuration:
+                record_failed_login(self.node, username or "", address)
+            raise
         session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)

@@ -127,6 +127,12 @@ class Permissions:
         places = {place for each in privileges for place in self._checked_accounts().places(self._user, each)}
         return lambda path: any(is_prefix(place, path) or is_prefix(path, place) for place in places)
 
+    def may_write_in(self, database: str) -> bool:
+        """True if the user may write to any path of a database."""
+        if self.is_unlimited:
+            return True
+        return any(is_prefix(place, database) or is_prefix(database, place) for place in self.places(INSERT_TIMESERIES))
+
     def check_tag_keys(self, path: str, count: int) -> None:
         """Raise `NotPermitted` unless the user may write to some series of a device `count` levels below `path`."""
         places = self._checked_accounts().places(self._user, INSERT_TIMESERIES)

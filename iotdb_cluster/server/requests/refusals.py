@@ -41,6 +41,17 @@ def record_causes(node: NodeParts, session: Session, address: str, causes: list[
     node.refusals.add(_writer_of(session), address, causes[:CAUSES_OF_REQUEST_MAX_COUNT], now_ms)
 
 
+def record_failed_login(node: NodeParts, name: str, address: str) -> None:
+    """Record a write whose login has failed. A name that no user has is left out, because it may be a password."""
+    if name == node.context.settings.username or node.cluster.state.accounts.user(name) is not None:
+        user, cause = name, "the login failed, because the password is wrong: give the writer the current one"
+    elif name:
+        user, cause = "", "the login failed, because there is no such user: correct the writer's user name"
+    else:
+        user, cause = "", "the request has no login: send a user and a password, or the token USER:PASSWORD"
+    node.refusals.add(Writer.unproven(user), address, [cause], node.context.clock.wall_ns() // 1_000_000)
+
+
 async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
     """The entries of all nodes, newest first. A warning names the nodes that are missing."""
     writer = None if _sees_all(Permissions(node, session)) else _writer_of(session)

@@ -10,6 +10,11 @@ REPORTS_REFUSALS = "reports_refusals"
 
 The gateway sets it. Only the gateway sees lines that do not parse, and knows which collector used a shared session.
 """
+ONLY_WRITES = "only_writes"
+"""Another such key. The login is for a write, so the node lists it as a refused write if it fails.
+
+With an empty user name, it reports a write that came without any login.
+"""
 
 _RETRIED = frozenset(
     {StatusCode.TIME_OUT, StatusCode.NO_LEADER, StatusCode.PARTITION_NOT_READY, StatusCode.NODE_READ_ONLY}

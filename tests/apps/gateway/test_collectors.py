@@ -112,8 +112,8 @@ def test_a_user_writes_only_where_permitted(http: Http, session: Session, databa
     answer = http.post("/write", "m,h=a v=1 1\nn,h=a v=1 1\nn v=1 1", headers=collector, db=database, precision="ms")
     assert (400, True) == (answer.status, answer.json["error"].endswith(" dropped=2"))
     assert [f"root.{database}.m.a.v"] == session.paths(f"root.{database}")
-    assert 403 == http.post("/write", "n,h=a v=1 1", headers=collector, db=database).status
-    assert 403 == http.post("/write", "n v=1 1", headers=collector, db=database).status
+    assert 403 == http.post("/write", "n,h=a v=1 1", headers=collector, db="other").status
+    assert 403 == http.post("/write", "n v=1 1", headers=collector, db="other").status
 
 
 def test_compressed_and_chunked_bodies(http: Http, session: Session, database: str) -> None:

@@ -113,13 +113,13 @@ def test_each_request_learns_only_of_its_own_lines(together, http, session, data
     assert [(1, 1), (2, 2), (3, 3), (5, 5)] == points(session, f"{database}.m.v")
 
 
-def test_a_request_with_only_forbidden_lines_gets_403_beside_others(together, session, database):
+def test_a_request_with_only_forbidden_lines_gets_400_beside_others(together, session, database):
     session.execute(f"CREATE DATABASE root.{database}")
     session.execute(f"CREATE USER user_{database} 'secret1234'")
     session.execute(f"GRANT WRITE_DATA ON root.{database}.mine.** TO USER user_{database}")
     login = {"Authorization": f"Token user_{database}:secret1234"}
     answers = together("mine v=1 1", "other v=2 2", "other v=3 3\nmine v=3 3", headers=login)
-    assert [204, 403, 400] == statuses(answers)
+    assert [204, 400, 400] == statuses(answers)
     assert [f"root.{database}.mine"] == list(session.devices(f"root.{database}.**").paths)
 
 
@@ -179,3 +179,9 @@ def test_a_batch_that_hangs_holds_up_the_next_one_only_briefly(monkeypatch):
 
     monkeypatch.setattr(joining, "HOLD_MAX_S", 0)
     asyncio.run(play())
+
+
+def test_joined_requests_of_a_user_who_may_write_nowhere_get_403(together, session, database):
+    session.execute(f"CREATE USER user_{database} 'secret1234'")
+    login = {"Authorization": f"Token user_{database}:secret1234"}
+    assert [403, 403] == statuses(together("m v=1 1", "m v=2 2", headers=login))

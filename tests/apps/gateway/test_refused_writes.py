@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.refusal_log import FAILED_LOGINS_MAX_COUNT, RefusalLog, Writer
 from iotdb_cluster.server.requests import refusals
 from iotdb_cluster.types.schema import DataType
 from tests.apps.gateway.rig import Http, gateway
@@ -113,3 +114,55 @@ def test_milliseconds_as_nanoseconds_are_refused_and_listed(http: Http, session:
     assert before + 1 == sum(count for _, _, count, _ in listed(session, "set precision=ms"))
     assert 204 == http.post(route + database, b"m x=2 1000").status
     assert [(0, 2.0)] == [tuple(row) for row in session.query(f"SELECT x FROM root.{database}.m")]
+
+
+@pytest.mark.parametrize(
+    ("route", "source"),
+    [("/write?db=d", "127.0.1.1"), ("/api/v2/write?bucket=d", "127.0.1.2"), ("/rest/v2/insertRecords", "127.0.1.3")],
+)
+def test_a_write_that_fails_at_the_login_is_listed_without_secrets(node, session, database, route, source) -> None:
+    user = f"{database}_collector"
+    session.execute(f"CREATE USER {user} '{PASSWORD}'")
+    with gateway([node.client_address], key=node.gateway_key) as http:
+        for token in (f"{user}:outdated", f"{user}:outdated", "swapped-secret:name", "token-of-influxdb"):
+            headers = {"Authorization": f"Token {token}"}
+            assert 401 == http.post(route, "m v=1", headers=headers, source=source).status
+        assert 401 == http.post("/rest/v2/query", {"sql": "SHOW DATABASES"}, headers=headers, source=source).status
+    found = [(name, count, cause.split(":")[0]) for name, client, count, cause in listed(session) if client == source]
+    assert [
+        ("", 1, "the request has no login"),
+        ("", 1, "the login failed, because there is no such user"),
+        (user, 2, "the login failed, because the password is wrong"),
+    ] == sorted(found, key=lambda row: (row[0], len(row[2])))
+    assert not [
+        row for row in listed(session) for secret in ("outdated", "swapped", "of-influxdb") if secret in str(row)
+    ]
+    assert ask_cluster(node.meta_address).refused_write_age_s is not None
+    with Session([node.client_address], user, PASSWORD) as own:
+        assert [] == listed(own)
+
+
+def test_failed_logins_from_many_addresses_leave_room_for_other_refusals() -> None:
+    log = RefusalLog()
+    log.add(Writer("anna", b"1"), "10.0.0.1", ["wrong type"], 0)
+    for number in range(600):
+        log.add(Writer.unproven(""), f"10.1.{number // 256}.{number % 256}", ["no login"], 1)
+    assert ["anna", *[""] * FAILED_LOGINS_MAX_COUNT] == [entry.user for entry in log.entries(None)]
+
+
+def test_only_a_user_who_may_write_nowhere_in_the_database_gets_403(
+    http: Http, session: Session, database: str
+) -> None:
+    user = f"{database}_collector"
+    session.execute(f"CREATE USER {user} '{PASSWORD}'")
+    session.execute(f"GRANT USER {user} PRIVILEGES INSERT_TIMESERIES ON root.{database}.press")
+    login = {"Authorization": f"Token {user}:{PASSWORD}"}
+
+    def write(body: str, db: str = database) -> int:
+        return http.post("/write", body, db=db, headers=login).status
+
+    assert [204, 400, 400] == [write("press,line=a v=1"), write("oven v=1"), write("oven,line=a v=1")]
+    assert [403, 403] == [write("press v=1", "other"), write("press v=1\nbroken", "other")]
+    assert 400 == write("press,machine=b v=1")
+    grant = f"GRANT USER {user} PRIVILEGES INSERT_TIMESERIES ON root.{database}.`press,machine`"
+    assert 1 == len(listed(session, grant))

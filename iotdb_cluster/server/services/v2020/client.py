@@ -29,7 +29,6 @@ from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, 
 from iotdb_cluster.server.requests.jobs import record_report
 from iotdb_cluster.server.requests.permissions import (
     CREATE_TIMESERIES,
-    INSERT_TIMESERIES,
     SET_STORAGE_GROUP,
     Permissions,
 )
@@ -183,13 +182,14 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 await self._writes.databases.claim_tag_keys(allowed, self._deadline())
         known = self._node.cluster.ready_state().tag_keys
         # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
-        writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])
-        is_told = known.version != known_version and (writes_to is None or writes_to(database))
+        may_write = Permissions(self._node, session).may_write_in(database)
+        is_told = known.version != known_version and (may_write or not self._node.context.settings.require_read_schema)
         return structs.ClaimedTagKeys(
             status=self._done,
             version=known.version,
             found=_path_keys(known.below(database)) if is_told else None,
             separatesPolicies=self._writes.databases.separates_policies(database),
+            mayWrite=may_write,
         )
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
