@@ -622,6 +622,8 @@ struct PipeAnswer {
   3: optional bool isFinal
   /** from format 7 on, with a view: the part that senders of release 0.5.0 cannot read */
   4: optional binary notes
+  /** from format 9 on, with a view: what the pending DELETEs have named, and the series that were dropped */
+  5: optional binary deletes
 }
 
 /** Served on the client port. */

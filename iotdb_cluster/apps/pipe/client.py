@@ -52,6 +52,7 @@ _DEVICES_OF_CALL = 20_000
 class _Response(NamedTuple):
     body: bytes
     notes: bytes
+    deletes: bytes
 
 
 class PipeClient(InternalSession):
@@ -188,6 +189,8 @@ class PipeClient(InternalSession):
         view = read_all(PipeView.read, "view of a pipe", response.body)
         if response.notes:
             view = read_all(view.with_notes, "the notes of a pipe", response.notes)
+        if response.deletes:
+            view = read_all(view.with_deletes, "the deletes of a pipe", response.deletes)
         self.database = view.database
         self.can_widen = view.stores_notes
         return view
@@ -213,7 +216,7 @@ class PipeClient(InternalSession):
             if answer.isFinal:
                 raise PipeRefused(answer.status.statusType.message)
             check(answer.status)
-            return _Response(body, bytes(answer.notes or b""))
+            return _Response(body, bytes(answer.notes or b""), bytes(answer.deletes or b""))
 
         timeout_ms = self._timeouts_ms.get(method, TIMEOUT_MS)
         begun_s = self.pace.timer.now_s()

@@ -94,7 +94,9 @@ def _answer(body: bytes) -> structs.PipeAnswer:
 
 
 def _view_answer(view: PipeView) -> structs.PipeAnswer:
-    return structs.PipeAnswer(status=status(), body=view.encode(), notes=view.encode_notes())
+    return structs.PipeAnswer(
+        status=status(), body=view.encode(), notes=view.encode_notes(), deletes=view.encode_deletes()
+    )
 
 
 def _sender(data: bytes) -> Sender:
