@@ -134,10 +134,12 @@ def test_files_are_not_kept_if_they_need_a_widening_that_the_schema_has_lost(pla
     """Before and after, the series has the same doubles. But the saved files have them as integers."""
     plant.server.sql("DELETE TIMESERIES root.a.**", "CREATE TIMESERIES root.a.w.n INT32")
     rows = f"INSERT INTO root.a.w(time, n) VALUES ({5 * DAY}, 1), ({5 * DAY + 1}, 2)"
-    plant.server.sql(rows, "FLUSH", "ALTER TIMESERIES root.a.w.n SET DATA TYPE DOUBLE")
+    plant.server.sql(rows)
+    plant.back_up(plant.first)
+    plant.server.sql("ALTER TIMESERIES root.a.w.n SET DATA TYPE DOUBLE")
     plant.back_up(plant.first)
     plant.server.sql("DELETE TIMESERIES root.a.w.n", "CREATE TIMESERIES root.a.w.n DOUBLE", rows)
-    plant.back_up(plant.second)
+    assert [(5, 5)] == plant.back_up(plant.second)
     plant.check_restore()
 
 
