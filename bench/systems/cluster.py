@@ -198,7 +198,8 @@ class EarlierRelease(Cluster):
         ):
             # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()
-        self.local.wait_until_ready()
+        # Before format 9, a start reads every footer, which takes minutes with years of files.
+        self.local.wait_until_ready(TIMEOUT_MS / 1000)
 
 
 class OtherPython(Cluster):
