@@ -192,25 +192,30 @@ def test_a_header_that_loses_its_group_again_waits_longer_but_still_takes_a_grou
 
 
 def play_slow_move(monkeypatch):
-    """Each move takes far longer than its timeout, and than its allowance for its size."""
+    """The move takes far longer than its timeout. With one replica, no member of its target has the files already."""
     aborted = []
     abort = MovePlanner._abort
     monkeypatch.setattr(MovePlanner, "_abort", lambda *arguments: aborted.append(abort(*arguments)))
-    scene = LinkScene()
-    scene.growing.moves = replace(scene.growing.moves, timeout_s=12)
+    scene = LinkScene(replica_num=1)
+    scene.growing.moves = replace(scene.growing.moves, timeout_s=5)
     for node in scene.nodes:
         node.moves = scene.growing.moves
     scene.begin()
-    monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.move_files.PULL_BYTES", 50_000)
-    for number in range(6):
-        assert scene.write_text(scene.header, 900_000, f"root.hall{number}") is None
+    monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.move_files.PULL_BYTES", 20_000)
+    databases = [f"root.hall{number}" for number in range(8)]
+    for database in databases:
+        scene.write_until_taken(database)  # The databases of this client are not spread, so they move with their slots.
+        assert scene.write_text(scene.header, 1_200_000, database) is None
     scene.sql("FLUSH")
     scene.limit(*scene.nodes)
     scene.add()
     scene.run_ms(5_000)
-    scene.run_while(lambda: not aborted and scene._objection() is not None, 900_000)
+    scene.run_while(lambda: not aborted and scene._objection() is not None, 300_000)
     assert not aborted, "a move that advances was aborted"
     scene.balanced()
+    assert sum(wire.carried_bytes for wire in scene.network.uplinks.values()) > 1_000_000, "too little has moved"
+    for database in databases:
+        assert 1 == len(scene.sql(f"SELECT picture FROM {database}.camera"))
 
 
 @long
