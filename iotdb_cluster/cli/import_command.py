@@ -109,7 +109,15 @@ def import_(
         return Session(client_nodes(node), user, password, dialect="current", time_zone=zone)
 
     _import(
-        files, options, zone, log_in, unit_session, bad_rows, int(max_unpacked * 10**9), dry_run=dry_run, resume=resume
+        files,
+        options,
+        zone,
+        log_in,
+        bad_rows,
+        int(max_unpacked * 10**9),
+        new_unit_session=unit_session,
+        dry_run=dry_run,
+        resume=resume,
     )
 
 
@@ -118,10 +126,10 @@ def _import(
     options: ImportOptions,
     zone: str,
     log_in: Callable[[], Session],
-    new_unit_session: Callable[[], Session],
     bad_rows: Path | None,
     unpacked_max_bytes: int,
     *,
+    new_unit_session: Callable[[], Session],
     dry_run: bool,
     resume: bool,
 ) -> None:
