@@ -97,7 +97,8 @@ def _option(option) -> str:
 
 def _settings() -> Iterator[str]:
     yield UNITS
-    yield "Each setting has an [environment variable](deploy.md#environment-variables), such as `IOTDB_LOCAL_IP`."
+    variable = "[environment variable](configuration.md#environment-variables)"
+    yield f"Each setting has an {variable}, such as `IOTDB_LOCAL_IP`."
     for section in Section:
         yield f"\n**{section.value}**\n\n| setting | default | meaning |\n|---|---|---|"
         for item in fields(Settings):

@@ -100,7 +100,7 @@ class NodeDirectory:
             raise StartRefused(
                 f"this directory's node is {known.ip}:{known.meta_port}:{known.data_port} in its cluster, the settings "
                 f"say {given.ip}:{given.meta_port}:{given.data_port}: change local_ip and the ports back. If this "
-                "machine has lost the old address, see 'If an address changes' in docs/deploy.md"
+                "machine has lost the old address, see 'If an address changes' in docs/configuration.md"
             )
 
     def new_identifier(self, among: range) -> NodeId:

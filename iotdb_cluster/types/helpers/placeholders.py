@@ -2,7 +2,7 @@
 
 import re
 
-NOT_REPLACED = "a node replaces no placeholders, but each setting has an environment variable (docs/deploy.md)"
+NOT_REPLACED = "a node replaces no placeholders, but each setting has an environment variable (docs/configuration.md)"
 
 _MARKED = r"\$\{[^{}]+\}|\$\([A-Za-z_]\w*\)|\$?\{\{[^{}]+\}\}"
 """Of shells and Compose, of Kubernetes, and of Ansible and Helm. A real value hardly ever contains one."""

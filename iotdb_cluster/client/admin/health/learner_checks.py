@@ -8,7 +8,7 @@ from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 
-WITHOUT_ROOM = "see 'If a change runs out of room' in docs/operate.md"
+WITHOUT_ROOM = "see 'If a change runs out of room' in docs/nodes.md"
 
 
 def stuck(survey: Survey) -> Iterator[Finding]:

@@ -16,7 +16,7 @@ _NAMED_SHARE = 0.1
 
 _REMEDY = (
     "If a writer puts ids into tags or names, let it send them as values. Then back up, and delete the series that "
-    'you do not need. Or add memory, or raise the limit (docs/operate.md, "Too many series").'
+    'you do not need. Or add memory, or raise the limit (docs/failures.md, "Too many series").'
 )
 
 

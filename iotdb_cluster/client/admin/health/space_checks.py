@@ -11,7 +11,7 @@ from iotdb_cluster.types.status.report import Report
 
 _REMEDY = (
     "Make room: remove other files, or enlarge the disk. Or back up to another disk, and then set a shorter TTL for "
-    'the raw points (docs/operate.md, "A full disk").'
+    'the raw points (docs/failures.md, "A full disk").'
 )
 _NOTABLE_DELAY_MS = 3_600_000
 """If expiry is less far behind the clock, a TTL frees about as much as its author expects."""
@@ -90,6 +90,6 @@ def _waiting(space: WaitingSpace) -> str:
         case Wait.LOG:
             return (
                 "It has no room for the writes that it has missed, so later deletions do not reach it: remove other "
-                'files there, or enlarge that disk (docs/operate.md, "A full disk").'
+                'files there, or enlarge that disk (docs/failures.md, "A full disk").'
             )
     return f"{points} wait."

@@ -295,7 +295,7 @@ def _find(place: Path) -> Path:
     if not files:
         raise StartRefused(
             f"{place}: has neither {YAML_NAME} nor {PROPERTIES_NAME}; pass another directory with -c CONF_DIR, "
-            "write a configuration with 'iotdb-cluster init', or use environment variables (docs/deploy.md)"
+            "write a configuration with 'iotdb-cluster init', or use environment variables (docs/configuration.md)"
         )
     return files[0]
 

@@ -1,4 +1,4 @@
-"""Finds what the relative paths of a configuration name (docs/deploy.md, "Configuration").
+"""Finds what the relative paths of a configuration name (docs/configuration.md, "Configuration").
 
 They start at the directory that the user named, also if that directory or its file is a symbolic link. Releases up to
 0.6.0 followed those links first. A node that has its data or its certificates at that earlier place keeps them.

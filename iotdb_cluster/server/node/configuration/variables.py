@@ -1,4 +1,4 @@
-"""Reads settings from environment variables (docs/deploy.md, "Environment variables").
+"""Reads settings from environment variables (docs/configuration.md, "Environment variables").
 
 The name of a variable follows from its setting, so a new setting needs no line here.
 """

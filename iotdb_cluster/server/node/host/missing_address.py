@@ -4,7 +4,7 @@ from iotdb_cluster.protocol.network.local_node import has_run_here, known_member
 from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.types.identity import is_host_name
 
-_PAGE = "'If an address changes' in docs/deploy.md"
+_PAGE = "'If an address changes' in docs/configuration.md"
 
 
 def remedy_for_missing_address(settings: Settings) -> str:
