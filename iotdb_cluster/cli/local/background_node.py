@@ -16,7 +16,7 @@ from contextlib import closing
 from pathlib import Path
 
 from iotdb_cluster.cli.local.single_node import note_on_new_database
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node, written_pid
+from iotdb_cluster.cli.local.stop_node import holds_directory, running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
@@ -129,6 +129,10 @@ class BackgroundNode:
         Raises `CommandRefused` if another node has the directory or the address.
         """
         pid = running_pid(self.directory) if process is None else written_pid(self.directory)
+        if pid is None and process is None:
+            # The node is still starting, or its pid file is gone.
+            report = ask_report(self.address, timeout_ms=2_000)
+            return report if report is not None and holds_directory(report.pid, self.directory) else None
         if pid is None or (process is not None and pid != process.pid):
             return None
         self._check_address_of(pid)

@@ -41,16 +41,19 @@ def running_pid(directory: Path) -> int | None:
 
     After a crash, the pid file may name an unrelated process. So the process must have the directory's lock file open.
     """
-    lock = os.path.realpath(directory / LOCK_FILE)
     pid = written_pid(directory)
-    if pid is None:
-        return None
+    return pid if pid is not None and holds_directory(pid, directory) else None
+
+
+def holds_directory(pid: int, directory: Path) -> bool:
+    """True if a process has the lock file of a data directory open."""
+    lock = os.path.realpath(directory / LOCK_FILE)
     with suppress(OSError):
         for link in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # closed meanwhile
                 if os.readlink(link) == lock:
-                    return pid
-    return None
+                    return True
+    return False
 
 
 def written_pid(directory: Path) -> int | None:
