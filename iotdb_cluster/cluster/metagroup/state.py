@@ -318,10 +318,10 @@ class MetaState:
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))
             case NewTagKeys(keys):
-                return replace(self, tag_keys=self.tag_keys.after_claims([keys]))
+                return replace(self, tag_keys=self.tag_keys.after(keys))
             case TagKeyChanges():
                 self.require(Feature.TAG_KEY_CHANGES)
-                return replace(self, tag_keys=self.tag_keys.after(change))
+                return replace(self, tag_keys=self.tag_keys.after_changes(change))
             case FormatChange():
                 return self._after_format(change)
             case Purged():

@@ -67,6 +67,9 @@ class TagKeys:
 
     entries: tuple[PathKeys, ...] = ()
 
+    def after(self, claim: PathKeys) -> "TagKeys":
+        return self.after_claims([claim])
+
     def after_claims(self, claims: Iterable[PathKeys]) -> "TagKeys":
         """Add the keys of each path, unless it already has a set of this size."""
         new: dict[tuple[str, int], PathKeys] = {}
@@ -82,7 +85,7 @@ class TagKeys:
             entries = sorted([*entries, *new.values()])
         return TagKeys(tuple(entries))
 
-    def after(self, changes: TagKeyChanges) -> "TagKeys":
+    def after_changes(self, changes: TagKeyChanges) -> "TagKeys":
         freed = {(record.path, record.keys) for record in changes.freed}
         left = TagKeys(tuple(entry for entry in self.entries if entry not in freed)) if freed else self
         return left.after_claims((record.path, record.keys) for record in changes.claimed)
