@@ -265,7 +265,7 @@ def test_a_session_of_2020_creates_a_query_in_the_current_dialect(db, node):
     with Session([node.client_address], time_zone="UTC", dialect="2020") as session:
         session.execute("INSERT INTO root.raw.d(time, s) VALUES (1, 1)")
         with pytest.raises(RequestError, match="finds no series.*current dialect"):
-            session.execute(create)
+            session.execute(create.format(""))
         session.execute(create.format(".**"))
         becomes(db, "SELECT s FROM root.out.d", [(0, 1)])
         assert ["c"] == [row[0] for row in rows(session, "SHOW CQS")]
