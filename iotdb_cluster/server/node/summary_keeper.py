@@ -5,6 +5,7 @@ from contextlib import suppress
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
@@ -62,5 +63,7 @@ class SummaryKeeper:
         return False
 
     def _has_room_for(self, size: int) -> bool:
-        """A summary only saves time, so it takes nothing of the reserve."""
-        return self._context.disk.free_bytes() - size >= self._context.settings.disk_reserve_mb * MIB
+        """A summary only saves time. So it takes nothing of the reserve, and leaves at least what a copy leaves."""
+        context = self._context
+        floor_bytes = max(context.settings.disk_reserve_mb * MIB, copy_floor_bytes(context))
+        return context.disk.free_bytes() - size >= floor_bytes

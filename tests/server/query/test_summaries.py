@@ -2,15 +2,19 @@
 
 from contextlib import closing
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.query.scan.summary_builder import build_summary
 from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -176,6 +180,28 @@ def test_without_room_no_summary_is_written_and_outdated_ones_are_removed(aged):
     aged.settle()
     assert not write_next_summary(aged.store, has_room_for=lambda size: False)
     assert 1 == len(aged.summary_paths)
+
+
+def test_a_summary_that_did_not_fit_is_not_computed_again_until_it_fits():
+    aged = AgedStore(DAYS)
+    assert not write_next_summary(aged.store, has_room_for=lambda size: size < 100)
+    aged.disk.forget_counts()
+    assert not write_next_summary(aged.store, has_room_for=lambda size: size < 100)
+    assert set() == aged.disk.opened_data_files
+    assert 2 == summarize(aged)
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "may_expiry_wait", "is_written"),
+    [(2 * MIB + 100, True, False), (3 * MIB, True, True), (2 * MIB + 100, False, True), (MIB + 100, False, False)],
+)
+def test_a_summary_neither_takes_the_reserve_nor_ends_the_wait_of_expiry(free_bytes, may_expiry_wait, is_written):
+    aged = AgedStore(DAYS)
+    context = Mock(may_expiry_wait=may_expiry_wait)
+    context.settings.disk_reserve_mb = 1
+    context.disk.free_bytes.return_value = free_bytes
+    SummaryKeeper(context, Mock(), Mock(), Pending())._write_next(Mock(store=aged.store))
+    assert is_written == bool(aged.summary_paths)
 
 
 def test_summaries_end_with_their_database_and_with_their_store(aged):

@@ -19,7 +19,7 @@ def write_next_summary(
     has_room_for: Callable[[int], bool] = lambda size: True,
     check: Callable[[], None] = lambda: None,
 ) -> bool:
-    """Compute one summary that is missing or outdated. False if there was none to compute.
+    """Compute one summary that is missing or outdated. False if there is none, or no room for it.
 
     It needs no job of the store, so flushes and compactions go on meanwhile. `check` may stop it by an exception.
     """
@@ -35,7 +35,9 @@ def _write_next(
     summaries.remove_unusable(database)
     with store.pinned_files(database) as (files, access):
         coverage = summaries.coverage(database, files)
-        span = next_span(files, coverage, access.opened.damaged_paths) if has_room_for(0) else None
+        span = (
+            next_span(files, coverage, access.opened.damaged_paths) if has_room_for(summaries.refused_bytes) else None
+        )
         if span is None:
             # Nothing replaces them for now, and they may have the values of points that the files no longer have.
             for summary in filter(coverage.outdated.__contains__, coverage.summaries):
@@ -45,7 +47,10 @@ def _write_next(
         with suppress(FileDamaged):
             content = build_summary(database, files, access, span, check)
             data = encode_summary(content)
-            if has_room_for(len(data)):
-                summaries.add(database, data)
-                log.info("summary_written", database=database, up_to=content.last, files=len(content.sources))
+            if not has_room_for(len(data)):
+                summaries.refused_bytes = len(data)
+                return False
+            summaries.refused_bytes = 0
+            summaries.add(database, data)
+            log.info("summary_written", database=database, up_to=content.last, files=len(content.sources))
     return True

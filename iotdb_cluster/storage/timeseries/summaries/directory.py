@@ -50,6 +50,8 @@ class SummaryDirectory:
         self._disk_lock = Lock()
         """Held while a file is written or removed. Readers never wait for it."""
         self.is_closed = False
+        self.refused_bytes = 0
+        """The size of the last summary if it did not fit on the disk. No other is computed until there is that room."""
 
     def close(self) -> None:
         """Change no file from now on, because the directory of the store will be removed."""
