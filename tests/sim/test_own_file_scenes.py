@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.moves import move_files
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -99,4 +100,29 @@ def test_power_cuts_while_files_are_linked_and_sealed_lose_nothing(seed):
         victim.start()
     scene.until(lambda: len(set(scene.bucket_owners())) == 3)
     scene.balanced()
+    scene.check_everything()
+
+
+def test_a_member_that_missed_the_install_gives_up_its_links_to_get_room_for_a_snapshot(monkeypatch):
+    """The links keep the room of the moved data, although the source has released it."""
+    scene = with_other_files_on_each_replica()
+    scene.alter(2)
+    scene.until(lambda: bool(scene.newest_state().moves.records))
+    move = scene.newest_state().moves.records[0].move
+    late = next(node for node in scene.nodes if node is not scene.leader(move.target))
+    scene.until(lambda: bool(scene.member(late, move.target).store.staged_moves()))
+    scene.crash(late)
+    scene.until(lambda: len(set(scene.bucket_owners())) == 2)
+    scene.run_ms(5 * scene.short_ms)
+
+    def free_bytes():
+        is_staged = bool(late.disk.list_directory(f"data/{move.target}/moves"))
+        return 0 if is_staged else 1 << 30
+
+    spare_bytes = StoreCopy._spare_bytes
+    monkeypatch.setattr(
+        StoreCopy, "_spare_bytes", lambda copy: free_bytes() if copy._context.disk is late.disk else spare_bytes(copy)
+    )
+    late.start()
+    scene.balanced(minutes=1)
     scene.check_everything()

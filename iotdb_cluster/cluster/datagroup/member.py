@@ -41,7 +41,7 @@ from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Term
 from iotdb_cluster.types.membership import Membership
 
 log = structlog.get_logger()
@@ -293,6 +293,12 @@ class DataGroupMember(RaftMember):
         self._hooks.receiver.discard_pulled(self)
         self.installs.add(entries)
         self._hooks.require_format(max(format_of(entries), self.installs.least_format))
+
+    @property
+    def lacks_room_for_copy(self) -> bool:
+        """True while a snapshot or a repair of this replica waits for room. For any thread."""
+        report = self._hooks.receiver.reports().get(NodeId(self.group))
+        return report is not None and report.lacks_room
 
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)

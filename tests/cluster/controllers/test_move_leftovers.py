@@ -23,6 +23,7 @@ class Replica:
     def __init__(self, applied):
         self.now_ms = 0
         self.member = Mock(group=TARGET, applied=EntryId(1, applied), read_index=AsyncMock(return_value=COMMIT_INDEX))
+        self.member.lacks_room_for_copy = False
         self.member.store.staged_moves.return_value = [1]
         clock, runtime = SimpleNamespace(now_ms=lambda: self.now_ms), SimpleNamespace(call_soon=lambda work: work())
         self.leftovers = MoveLeftovers(SimpleNamespace(clock=clock, runtime=runtime), [self.member])

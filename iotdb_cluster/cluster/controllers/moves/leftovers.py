@@ -28,6 +28,9 @@ class MoveLeftovers:
 
     It is not enough that the meta log knows the end of a move. A replica that is behind may still get the install
     entry, and needs the files for it. So the replica first applies all that its group had committed by then.
+
+    The exception is a replica whose snapshot lacks room. It would never get that far, because the staged files have the
+    room that the same points need in the snapshot. It gives them up, and would pull them again for an install entry.
     """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
@@ -50,11 +53,37 @@ class MoveLeftovers:
             if ended and may_ask:
                 self._ask_at_ms = now_ms + READ_INDEX_INTERVAL_MS
                 await self._find_end(member, ended)
+            for move in [move for move in moves if book.has_ended_in(move, member.group)]:
+                if member.lacks_room_for_copy and await self._give_up(member, move):
+                    del moves[move]
             for move, index in list(moves.items()):
                 if index is not None and member.applied.index >= index:
                     del moves[move]
                     if move in member.store.staged_moves():
                         self._context.runtime.call_soon(partial(member.end_move, move))
+
+    async def _give_up(self, member: DataGroupMember, move: int) -> bool:
+        """Delete the staged files of a move, unless the replica has its install. True if they are gone."""
+        staging = member.store.staging(move)
+
+        def unseal() -> bool:
+            """In a turn, so that the log cannot take the install between the check and the removal."""
+            is_known = any(state.move == move for _, _, state in member.slots.states.runs)
+            if member.is_closed or is_known or member.installs.has_move(move):
+                return False
+            staging.disk.remove(staging.sealed_path)
+            return True
+
+        if not await self._context.runtime.run_in_turn(unseal):
+            return False
+        # Later moves may have replaced all states of its slots, although the store still has files of this one.
+        in_use = member.store.snapshot(with_series=False)
+        try:
+            staging.remove(frozenset(file.directory_path for file in in_use.manifest.files))
+        finally:
+            member.store.release(in_use)
+        log.info("staged_files_given_up", group=member.group, move=move)
+        return True
 
     def _moves_of(self, member: DataGroupMember) -> dict[int, LogIndex | None]:
         if member not in self._staged:
