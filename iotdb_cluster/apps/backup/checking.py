@@ -1,7 +1,7 @@
 """Which old files a backup reads to find damage (`backup --check-every`)."""
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, islice
 
@@ -50,6 +50,40 @@ class CheckPlan:
 
     def _has_turn(self, file: DataFile) -> bool:
         return int.from_bytes(file.digest) % self.every == self.generation % self.every
+
+
+def damaged_successors(archive: Archive, old: Sequence[str]) -> Iterator[tuple[str, Corruption]]:
+    """The `old` generations with files whose times are in a damaged file of a generation that stays, with that damage.
+
+    The newest generation's files are left out, because its run has read those. The points of the others may have left
+    the cluster since, so no run would read them or copy them again.
+    """
+    if archive.place.checks_itself or not old:
+        return
+    staying: dict[str, DataFile] = {}
+    of_newest: set[str] = set()
+    for number, generation in enumerate(archive.readable(lambda damage: None)):
+        if number == 0:
+            of_newest = {file.name for file in generation.files}
+        elif generation.name not in old:
+            staying |= {file.name: file for file in generation.files if file.name not in of_newest}
+        else:
+            outgoing = [file for file in generation.files if file.name not in staying and file.name not in of_newest]
+            if (damage := _damage_among(archive, staying.values(), outgoing)) is not None:
+                yield generation.name, damage
+
+
+def _damage_among(archive: Archive, files: Iterable[DataFile], outgoing: Sequence[DataFile]) -> Corruption | None:
+    """Read the files that have times of an outgoing file of their database, up to the first damage."""
+    databases = {file.database for file in outgoing}
+    times = {path: _Times(file for file in outgoing if file.database == path) for path in databases}
+    try:
+        for file in files:
+            if file.database in times and times[file.database].overlap(file):
+                archive.fetch(file)
+    except Corruption as damage:
+        return damage
+    return None
 
 
 def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile, Buckets]]]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, number_of
+from iotdb_cluster.apps.backup.checking import damaged_successors
 from iotdb_cluster.apps.backup.last_copies import last_copies
 from iotdb_cluster.apps.backup.parts import losses_in
 from iotdb_cluster.cluster.metagroup.backups import Origin
@@ -61,7 +62,7 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
     """
     oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
     old = [name for name in archive.names() if number_of(name) < oldest]
-    reasons = _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
+    reasons = _reasons_of_damage(archive, old) | _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
     for name in [name for name in old if name not in reasons]:
         path = f"{GENERATIONS}/{name}"
         content = archive.place.read(path)
@@ -84,6 +85,13 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
             "Their space is freed once that generation is removed"
         )
     return lines
+
+
+def _reasons_of_damage(archive: Archive, old: Sequence[str]) -> dict[str, str]:
+    return {
+        name: f"{damage.path} of a newer generation is damaged, and this one may have the only other copy of its points"
+        for name, damage in damaged_successors(archive, old)
+    }
 
 
 def _reasons_of_losses(archive: Archive) -> dict[str, str]:

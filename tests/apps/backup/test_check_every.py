@@ -78,5 +78,21 @@ def test_a_file_is_read_before_an_older_copy_of_its_points_is_pruned(server, des
     assert 0 == command("backup", dest, "--verify").status
 
 
+def test_an_older_copy_stays_while_a_damaged_file_of_a_kept_generation_has_its_times(server, dest):
+    """The cluster has lost these points since, so no run can copy the damaged file again."""
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1), (2, 2)")
+    server.run("backup", dest)
+    older = files_of(dest)
+    server.sql("DROP DATABASE root.a", "INSERT INTO root.a.d(time, v) VALUES (2, 2), (3, 3)")
+    server.run("backup", dest)
+    flip_a_bit(*files_of(dest) - older)
+    server.sql("DROP DATABASE root.a")
+
+    assert "generation 1 is kept" in server.run("backup", dest, *RARELY, "--keep", 2)
+    assert older < files_of(dest)
+    server.run("backup", dest, *RARELY, "--keep", 2)
+    assert set() == files_of(dest)
+
+
 def test_verify_does_not_take_the_option(dest):
     assert "always reads all files" in command("backup", dest, "--verify", "--check-every", 2).err
