@@ -47,11 +47,7 @@ def grant_or_revoke(reader: Reader) -> Statement:
         reader.expect("PRIVILEGES")
         names = reader.list_of(_any_privilege)
         reader.expect("ON")
-        pattern = reader.pattern()
-        if not is_grant:
-            return sql.RevokePrivileges(*grantee, names, pattern)
-        _check_covers_something(pattern)
-        return sql.GrantPrivileges(*grantee, names, pattern)
+        return (sql.GrantPrivileges if is_grant else sql.RevokePrivileges)(*grantee, names, reader.pattern())
     if not reader.is_strict and reader.peek(1).key in ("ON", ","):
         return _privileges(reader, preposition, is_grant=is_grant)
     reader.accept_new("ROLE")

@@ -56,8 +56,8 @@ def test_the_answer_names_the_wider_grant(root, name):
 
 
 def test_a_grant_without_effect_says_so(root, name):
-    with pytest.raises(RequestError, match="would cover nothing"):
-        root.execute(f"GRANT USER {name} PRIVILEGES INSERT_TIMESERIES ON root.site.*")
+    root.execute(f"GRANT USER {name} PRIVILEGES INSERT_TIMESERIES ON root.site.*")
+    assert "a grant on root.site.* covers no series" in root.warning
     root.execute(f"GRANT USER {name} PRIVILEGES CREATE_USER, READ_TIMESERIES ON root.site")
     assert "CREATE_USER has no effect on root.site: grant it on root" in root.warning
 

@@ -36,7 +36,7 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.passwords import hashed
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.patterns import Pattern, is_wildcard
 from iotdb_cluster.types.schema import DataType
 
 EVERYWHERE = "root.**"
@@ -216,6 +216,8 @@ def check_privileges(names: Sequence[str]) -> None:
 
 def _warning_of_idle_grant(statement: account_sql.GrantPrivileges) -> str:
     """The form of the 2020 dialect accepts any privilege on any path."""
+    if any(map(is_wildcard, paths.nodes_of(place_of(statement.path)))):
+        return f"a grant on {statement.path} covers no series: name a path, which may end with .**"
     idle = [each for each in statement.privileges if own_rights(each) <= CHECKED_AT_ROOT]
     if not idle or place_of(statement.path) == paths.ROOT:
         return ""
