@@ -37,6 +37,7 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
@@ -244,7 +245,8 @@ class SnapshotReceiver:
     def note_copy(self, group: GroupId, report: SnapshotReport) -> None:
         """The progress of a snapshot or a repair. For any thread."""
         if report.lacks_room and group not in self._waiting_for_room:
-            log.warning("snapshot_waits_for_room", group=group, bytes=report.total_bytes - report.copied_bytes)
+            needed_mb = -(-(report.total_bytes - report.copied_bytes) // MIB)
+            log.warning("snapshot_waits_for_room", group=group, reason=f"a copy needs {needed_mb} MB more: make room")
             self._waiting_for_room.add(group)
         last = self._copies.get(group)
         # Each new attempt begins with nothing to fetch. The lack of room must not vanish from `status` meanwhile.

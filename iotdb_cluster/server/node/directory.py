@@ -93,7 +93,7 @@ class NodeDirectory:
     def set_aside(self) -> None:
         successor = Identity(self.new_identifier(IDENTIFIERS), self._identity.current.address, joins=True)
         aside = set_node_aside(self._context.disk, self._identity.current.identifier, successor)
-        log.info("earlier_nodeset_aside", directory=aside)
+        log.info("earlier_node_set_aside", directory=aside)
 
     def _check_address(self, known: LocalAddress, given: LocalAddress) -> None:
         if (known.ip, known.meta_port, known.data_port) != (given.ip, given.meta_port, given.data_port):

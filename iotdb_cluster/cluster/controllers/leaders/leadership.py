@@ -187,8 +187,10 @@ class LeadershipController:
         successor = choose_successor(reason, candidates)
         if successor is None:
             return False
-        say = log.info if reason is Reason.HEADER else log.warning
-        say("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
+        if reason is Reason.HEADER:
+            log.info("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
+        else:
+            log.warning("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
         # Only a request that cannot be declined uses the connection of the heartbeats. A bad link may allow no new one.
         member.step(TransferLeadership(successor, may_decline=reason is not Reason.CUT_OFF))
         return True
