@@ -8,17 +8,21 @@ export PYTEST_ADDOPTS="--no-skips ${PYTEST_ADDOPTS:-}"
 unset PYTHONDONTWRITEBYTECODE
 
 HANG_MINUTES=45
+# A stage beside the others gets hardly any CPU time until they have ended.
+BESIDE_HANG_MINUTES=70
 NAMES=()
-declare -A COMMANDS=() NICENESS=()
+declare -A COMMANDS=() NICENESS=() MINUTES=()
 
 stage() { # NAME COMMAND...
   NAMES+=("$1")
   COMMANDS[$1]="${*:2}"
+  MINUTES[$1]=$HANG_MINUTES
 }
 
 beside() { # NAME COMMAND...: runs at the lowest priority, beside the later stages. Its output follows theirs.
   stage "$@"
   NICENESS[$1]=19
+  MINUTES[$1]=$BESIDE_HANG_MINUTES
 }
 
 install_programs() { # PROGRAM=DEBIAN_PACKAGE...; the path of a file may stand for a program.
@@ -65,7 +69,7 @@ start_stage() { # NAME
   BEGUN_AT[$1]=$EPOCHSECONDS
   : > "$LOGS/$1"
   # With a pipe, the stage would also wait for processes that it left behind.
-  timeout --kill-after=30 "${HANG_MINUTES}m" nice -n "${NICENESS[$1]:-0}" bash -c "${COMMANDS[$1]}" < /dev/null > "$LOGS/$1" 2>&1 &
+  timeout --kill-after=30 "${MINUTES[$1]}m" nice -n "${NICENESS[$1]:-0}" bash -c "${COMMANDS[$1]}" < /dev/null > "$LOGS/$1" 2>&1 &
   RUNNING[$1]=$!
 }
 
@@ -81,7 +85,7 @@ finish_stage() { # NAME: shows its output until it ends. A stage without pytest 
   unset "RUNNING[$name]"
   wait "$follower"
   seconds=$((${ended_at:-$EPOCHSECONDS} - BEGUN_AT[$name]))
-  [ "$status" -eq 124 ] && echo "stopped after $HANG_MINUTES minutes"
+  [ "$status" -eq 124 ] && echo "stopped after ${MINUTES[$name]} minutes"
   good=$(tests_in "$LOGS/$name" passed)
   bad=$(tests_in "$LOGS/$name" 'failed|error')
   if [ "$status" -eq 0 ]; then
