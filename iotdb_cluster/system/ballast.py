@@ -6,6 +6,7 @@ program that has filled the disk may still run. That is why the ballast is not o
 shorten a file, but still deletes one. The pieces have no content, and may be missing or have any size.
 """
 
+import itertools
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -205,6 +206,15 @@ def _allocate_file(path: Path, length: int) -> None:
         os.posix_fallocate(descriptor, 0, length)
     finally:
         os.close(descriptor)
+
+
+def free_bytes_of_node(root: Path) -> int:
+    """Like `Ballast.free_bytes`, for a confined process, which may look a file up but not list a directory.
+
+    Pieces are added and deleted at the end of their numbers. Those after a missing one do not count.
+    """
+    pieces = itertools.takewhile(Path.exists, (root / BALLAST_DIRECTORY / str(number) for number in itertools.count()))
+    return FreeSpace(root).free_bytes() + _held_bytes(root / BALLAST_FILE) + sum(map(_held_bytes, pieces))
 
 
 def _held_bytes(path: Path) -> int:

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from iotdb_cluster.system.ballast import BALLAST_DIRECTORY, BALLAST_FILE, SLACK_BYTES, Ballast
+from iotdb_cluster.system.ballast import BALLAST_DIRECTORY, BALLAST_FILE, SLACK_BYTES, Ballast, free_bytes_of_node
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.thread_patches import patch_for_this_thread
 
@@ -173,3 +173,14 @@ def test_a_file_system_that_cannot_allocate_gets_no_ballast_and_is_trusted_again
     ballast.with_room(failing(errno.ENOSPC))
     ballast.probe(32 * MIB)
     assert not ballast.beside.is_overstated
+
+
+def test_a_confined_process_counts_the_ballast_without_listing_it(tmp_path, monkeypatch):
+    def refuse(path):
+        raise PermissionError(path)
+
+    assert Ballast(tmp_path).grow_to(3 << 20)
+    monkeypatch.setattr("iotdb_cluster.system.free_space.FreeSpace.free_bytes", lambda self: 7)
+    with monkeypatch.context() as confined:
+        confined.setattr("os.listdir", refuse)
+        assert 7 + (3 << 20) == free_bytes_of_node(tmp_path)

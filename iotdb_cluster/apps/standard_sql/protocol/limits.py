@@ -13,7 +13,7 @@ import structlog
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.ballast import Ballast
+from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -39,7 +39,7 @@ def resident_bytes() -> int:
 
 
 def _free_disk_bytes(settings: Settings) -> int:
-    return Ballast(Path(settings.data_dir)).free_bytes()
+    return free_bytes_of_node(Path(settings.data_dir))
 
 
 class Watchdog:
