@@ -5,6 +5,7 @@ and it is the same on every member that has applied it. A replica that could be 
 pulled. One that could not does not vote, acknowledge or serve until then.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -99,6 +100,8 @@ class RepairController:
         self._start_files = start_files
         self.history = HistoryChecks(context, groups)
         self._damaged: dict[GroupId, DamagedGroup] = {}
+        self._repairs: Counter[GroupId] = Counter()
+        """How often each group was repaired since the start."""
         self._hopeless: set[str] = set()
         """Damaged files of which there is no other copy. Each is logged once."""
 
@@ -129,17 +132,21 @@ class RepairController:
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
         blocks = checked_blocks(self._context, self._groups)
         begun_at_ms = clock.now_ms()
+        checked_repairs = 0
         start_files_at_ms = begun_at_ms
         while not end.done:
             if clock.now_ms() - start_files_at_ms >= START_FILES_AGAIN_MS:
                 await self._start_files.check(lambda: end.done)
                 start_files_at_ms = clock.now_ms()
             await self._start_files.rewrite()
-            self._look_for_damage()
+            self._look_for_damage(end)
             await self._repair_all()
             await self.history.step(lambda: end.done)
             is_reading = next(blocks, False)
-            if not is_reading and clock.now_ms() - begun_at_ms >= CHECK_AGAIN_MS:
+            # A repair keeps the files in which nobody has found damage, and a disk seldom damages only one.
+            is_due = self._repairs.total() > checked_repairs or clock.now_ms() - begun_at_ms >= CHECK_AGAIN_MS
+            if not is_reading and is_due:
+                checked_repairs = self._repairs.total()
                 blocks = checked_blocks(self._context, self._groups)
                 begun_at_ms = clock.now_ms()
             idle_ms = REPAIR_AGAIN_MS if self._damaged or self._start_files.has_damage else IDLE_MS
@@ -157,12 +164,14 @@ class RepairController:
             await pause(Deadline.after(clock, CLOSE_POLL_MS))
             await self._start_files.rewrite()
 
-    def _look_for_damage(self) -> None:
+    def _look_for_damage(self, end: Pending[None]) -> None:
         for member in self._groups:
             damage = member.store.damage
             if damage is None or member.group in self._damaged:
                 continue
             is_added = self._add_damaged(member.group, member.raft.membership, damage, None)
+            if is_added and self._repairs[member.group]:
+                _find_all_damage(member.store, end)
             if not is_added and damage.path not in self._hopeless:
                 self._hopeless.add(damage.path)
                 log.error("data_file_damaged", group=member.group, damage=str(damage), reads="fail if they need it")
@@ -221,6 +230,7 @@ class RepairController:
         if self._damaged[group].store is None:
             store = self._opened_again(group)
         await context.runtime.run_in_turn(lambda: self._add(group, store))
+        self._repairs[group] += 1
         log.info("data_group_repaired", group=group, source=str(source), index=covered)
 
     async def _offer_of(self, source: Node, group: GroupId) -> RemoteHistory:
@@ -321,6 +331,14 @@ class RepairController:
         self._maker.hooks.receiver.forget(group)
         self._groups.add(self._maker.recovered_data_group(header, recovered, store))
         self._post_context()
+
+
+def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
+    """Read all files of a store that is damaged again. Otherwise each damaged file would close its replica once."""
+    for file in store.data_files():
+        for _ in store.check_file(file.directory_path):
+            if end.done:
+                return
 
 
 def _needed_index(recovered: RecoveredGroup) -> LogIndex:
