@@ -234,7 +234,7 @@ def _answer(query: Query, database: Database) -> Rows:
         ]
         rows = [row for row in rows if query.where is None or query.where.value(row, query.dialect)]
         if any(has):
-            known = parts.setdefault(read[0].hall if query.parts == "TAGS" else device, [None] * len(has))
+            known = parts.setdefault(own[min(names)].hall if query.parts == "TAGS" else device, [None] * len(has))
             known[:] = [
                 [*(before or ()), *rows] if is_there else None for before, is_there in zip(known, has, strict=True)
             ]
