@@ -25,6 +25,7 @@ from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import Background
 from tests.sim.cluster.scene import Scene
 from tests.sim.cluster.spread_scene import SpreadScene
+from tests.sim.disk import SimDisk
 
 pytestmark = pytest.mark.slow
 
@@ -232,7 +233,8 @@ def add_until_slots_move(scene):
 
 
 def slow_down_copies(monkeypatch, is_slow, chunk_bytes=30):
-    """Nodes whose clock `is_slow` copy a few bytes at a time."""
+    """Nodes whose clock `is_slow` copy a few bytes at a time. No node links the files that it has already."""
+    monkeypatch.setattr(SimDisk, "link", lambda disk, old, new: False)
 
     def applied_to(limit, read):
         async def slowly(offset):
