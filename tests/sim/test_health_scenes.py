@@ -271,6 +271,9 @@ def test_a_long_move_whose_source_divides_its_files_is_no_fault(monkeypatch):
 
 
 def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_it_was_restarted(monkeypatch):
+    # Both groups wait a while for a late member. These waits must be as far below the limit as they really are.
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.moves.INSTALL_WAIT_MS", STUCK_MS // 6)
+    monkeypatch.setattr("iotdb_cluster.cluster.controllers.moves.controller.RELEASE_WAIT_MS", STUCK_MS // 3)
     scene = with_files(MovingScene())
     operator, target = Operator(scene), add_until_slots_move(scene).node.context.me.identifier
     # The move would wait for the leader of its target, and that will be the header.
