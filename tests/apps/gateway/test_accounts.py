@@ -164,8 +164,11 @@ def writes(http, user, database, truck, field):
     insert, value = f"INSERT INTO {device}(timestamp, {field}) VALUES (1, 1.5)", packed(DOUBLE, 1.5)
     tablet = {"device": device, "timestamps": [1], "measurements": [field], "data_types": ["DOUBLE"], "values": [[1.5]]}
     line = f"truck,id={truck} {field}=1.5 1"
+    lines = http.post("/write", line, headers=user.headers, db=database, precision="ms")
+    # A user who may write elsewhere in the database gets 400, so that a collector does not repeat the batch.
+    is_line_forbidden = lines.status == 400 and " lacks INSERT_TIMESERIES on " in lines.json["error"]
     codes = {
-        "lines": http.post("/write", line, headers=user.headers, db=database, precision="ms").status,
+        "lines": 403 if is_line_forbidden else lines.status,
         "rest": http.post("/rest/v2/insertTablet", tablet, headers=user.headers).json["code"],
         "console": http.post("/api/sql", insert, headers=user.headers).json.get("code", 200),
         "sql": user.current.run(insert).status.code,
@@ -179,7 +182,7 @@ def writes(http, user, database, truck, field):
         "delete": user.current.delete(0, 0, f"{device}.{field}").code,
         "delete 2020": code(user.plain.delete(0, f"{device}.{field}")),
     }
-    assert set(codes.values()) <= {200, 204, 403, 602, 803}, codes
+    assert set(codes.values()) <= {200, 204, 403, 602, 803}, (codes, lines.body)
     return {door: number < 300 for door, number in codes.items()}
 
 
