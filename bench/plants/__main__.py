@@ -4,7 +4,7 @@ import argparse
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench.plants.history import History, wait_until_settled
+from bench.plants.history import History
 from bench.plants.plant import END_MS, LINE, PLANTS
 from bench.systems.cluster import Cluster, EarlierRelease
 
@@ -16,7 +16,7 @@ def main() -> None:
     parser.add_argument("dir", type=Path, help="a new directory")
     parser.add_argument("--nodes", type=int, default=1, help="size of the cluster (default: 1)")
     parser.add_argument("--release", type=int, metavar="FORMAT", help="let the release of this format bootstrap it")
-    parser.add_argument("--settle", action="store_true", help="run the nodes until they have migrated the history")
+    parser.add_argument("--unmigrated", action="store_true", help="leave the history as it is just after an upgrade")
     options = parser.parse_args()
     if options.days < 1:
         parser.error(f"{options.days} days: give 1 or more")
@@ -32,10 +32,7 @@ def main() -> None:
     with ExitStack() as running:
         running.callback(cluster.stop)
         cluster.start()
-        history.install(cluster, options.days)
-        if options.settle:
-            cluster.start()
-            wait_until_settled(cluster)
+        history.install(cluster, options.days, is_migrated=not options.unmigrated)
     print(f"{len(history.files):,} files of {LINE}.*, which end before the time {END_MS}. To start the nodes, run:")
     print(f"iotdb-cluster local --dir {cluster.directory} --nodes {options.nodes}")
 

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import numpy as np
 
+from bench.plants.migration import migrate
 from bench.plants.model_file import ModelFile, write_model
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, Plant
-from bench.systems.cluster import Cluster
+from bench.systems.cluster import Cluster, EarlierRelease
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
@@ -20,7 +21,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.flush import file_name
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, save_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import FORMAT_8
@@ -37,6 +38,7 @@ SILENT_VALUE = 1.5
 _FIRST_NUMBER = 1_000
 """The names and versions of the built files begin here, after those of a cluster's first flushes."""
 
+_STORE_DIRECTORIES = ("data/*/", "data/*/*/", "data/*/summaries/*/")
 _QUIET_SHARE = 0.08
 """A node that uses less of a core, and writes no file, only compares checksums."""
 _QUIET_S = 5
@@ -88,11 +90,13 @@ class History:
                     least_size = 0 if plant.is_noisy else round(POINT_BYTES * file.rows * plant.fields)
                     yield ModelFile(self.directory / plan.path, file, least_size)
 
-    def install(self, cluster: Cluster, days: int) -> None:
+    def install(self, cluster: Cluster, days: int, *, is_migrated: bool = True) -> None:
         """Give each node of an empty cluster the last days, as hard links. The cluster is stopped afterwards.
 
-        The nodes get a manifest of format 8, so they meet the history as they would after an upgrade.
+        Without `is_migrated`, and for an earlier release, the nodes get a manifest of format 8. Those of this release
+        then meet the history as they would after an upgrade.
         """
+        is_migrated = is_migrated and not isinstance(cluster, EarlierRelease)
         begin_ms = END_MS - days * DAY_MS
         create_series(cluster, self.plant, begin_ms)
         cluster.stop()
@@ -102,7 +106,12 @@ class History:
                 for file in files:
                     os.link(self.directory / file.name, database / file.name)
                 with closing(RealDisk(node.directory)) as disk:
-                    _add_to_manifest(disk, f"data/{database.parent.name}", files)
+                    store_directory = f"data/{database.parent.name}"
+                    manifest = _manifest_with(disk, store_directory, files)
+                    if is_migrated:
+                        migrate(disk, store_directory, manifest, self.plant)
+                    else:
+                        save_manifest(disk, store_directory, manifest)
 
 
 def create_series(cluster: Cluster, plant: Plant, begin_ms: int) -> None:
@@ -124,9 +133,7 @@ def wait_until_settled(cluster: Cluster) -> None:
     began_at_s = time.monotonic()
 
     def directories() -> dict[Path, int]:
-        found = [
-            path for node in nodes for pattern in ("data/*/", "data/*/*/") for path in node.directory.glob(pattern)
-        ]
+        found = [path for node in nodes for pattern in _STORE_DIRECTORIES for path in node.directory.glob(pattern)]
         return {path: path.stat().st_mtime_ns for path in found}
 
     def is_settled() -> bool:
@@ -156,15 +163,14 @@ def _row_groups(plant: Plant, devices: range, begin_ms: int, end_ms: int) -> Ite
         yield rows.slice(low, high)
 
 
-def _add_to_manifest(disk: RealDisk, directory: str, files: list[DataFile]) -> None:
+def _manifest_with(disk: RealDisk, directory: str, files: list[DataFile]) -> Manifest:
     manifest = load_manifest(disk, directory)
     assert manifest is not None, "the group has flushed"
     (database,) = manifest.databases
-    extended = replace(
+    return replace(
         manifest,
         databases=(replace(database, files=(*database.files, *files)),),
         next_file=file_number(files[-1].name) + 1,
         next_version=files[-1].version + 1,
         format=FORMAT_8,
     )
-    save_manifest(disk, directory, extended)

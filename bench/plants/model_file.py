@@ -26,9 +26,11 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
     ORIGIN_KEY,
     PARTS_KEY,
     STATISTICS_KEY,
+    read_index,
 )
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums, FilePlan, SortedRows, write_data_file
+from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
 from iotdb_cluster.types.disk import Disk
 
 Bytes = NDArray[np.uint8]
@@ -62,10 +64,10 @@ class ModelFile:
     """A file from `write_model`, and the places of its times. Its copies have at least `least_size` bytes."""
 
     def __init__(self, path: Path, file: DataFile, least_size: int) -> None:
-        self.file = file
-        self._least_size = least_size
         content = path.read_bytes()
         metadata = pq.read_metadata(path)
+        self.file = surveyed(file, read_index(metadata, file.size))
+        self._least_size = least_size
         texts = {key.decode(): text for key, text in metadata.metadata.items()}
         self._footer_start = len(content) - _END_BYTES - metadata.serialized_size
         self._bytes = np.frombuffer(content, np.uint8)[:-_END_BYTES]
@@ -73,19 +75,26 @@ class ModelFile:
             (content.rindex(_string(texts[key])), len(_string(texts[key])), key)
             for key in (PARTS_KEY, ORIGIN_KEY, STATISTICS_KEY)
         )
-        self._plain_places, self._plain_times = self._find_plain_times()
-        self._varint_places, self._varint_times = self._find_page_times(metadata)
         segments = json.loads(texts.get(HOURS_KEY, '{"segments": []}'))["segments"]
         self._hour_blocks = [offsets[:2] for *_, offsets in segments]
+        column_blocks = [(offsets[1], offsets[-1]) for *_, offsets in segments]
+        self._plain_places, self._plain_times = self._find_plain_times(column_blocks)
+        self._varint_places, self._varint_times = self._find_page_times(metadata)
         self._origin = json.loads(texts[ORIGIN_KEY])
         self._parts_text = _PartsText(texts[PARTS_KEY])
         self._statistics_text = _StatisticsText(texts[STATISTICS_KEY])
 
-    def _find_plain_times(self) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
-        """The places of the eight bytes of each time that is stored as it is, and these times."""
+    def _find_plain_times(self, column_blocks: list[tuple[int, int]]) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
+        """The places of the eight bytes of each time that is stored as it is, and these times.
+
+        The hourly statistics of the columns have no time, but sums that may look like one.
+        """
         windows = np.lib.stride_tricks.sliding_window_view(self._bytes, 8)
         numbers = windows.copy().view("<i8")[:, 0]
-        starts = np.flatnonzero(self._is_time(numbers))
+        is_time = self._is_time(numbers)
+        for start, end in column_blocks:
+            is_time[start:end] = False
+        starts = np.flatnonzero(is_time)
         return starts[:, None] + np.arange(8), numbers[starts]
 
     def _find_page_times(self, metadata: pq.FileMetaData) -> tuple[NDArray[np.intp], NDArray[np.int64]]:

@@ -67,7 +67,7 @@ def joined(run: Run) -> None:
     days = run.scaled(4)
     with _built(run, replace(UNJOINED_B, is_noisy=True), days) as history:
         for cluster in run.clusters:
-            history.install(cluster, days)
+            history.install(cluster, days, is_migrated=False)
             cluster.start()
             wait_until_settled(cluster)
             run.add("merging, CPU s", cluster, cluster.cpu_s())
@@ -126,10 +126,6 @@ def _measure_built(figures: _Figures, history: History, days: int) -> None:
     cluster = figures.cluster
     cluster.restart(empty=True)
     history.install(cluster, days)
-    cluster.start()
-    figures.add("first start", "CPU ms", 1000 * cluster.cpu_s())
-    wait_until_settled(cluster)
-    figures.add("first start and migration", "CPU s", cluster.cpu_s())
     _measure(figures, history.plant, days)
 
 
@@ -152,9 +148,11 @@ def _measure(figures: _Figures, plant: Plant, days: int) -> None:
         figures.add(name, "CPU ms", min(costs))
     chart = operations.daily_means(plant, min(days, YEAR_DAYS))
     figures.add("daily means of up to a year, first run", "CPU ms", chart.cpu_ms(cluster))
-    memory_mb = cluster.peak_mb()
-    figures.add("count(*), first run", "CPU ms", operations.count_of_all(plant, days).cpu_ms_unless_refused(cluster))
-    figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
+    if not isinstance(cluster, EarlierRelease):  # It would run until its time is up, and take gigabytes.
+        memory_mb = cluster.peak_mb()
+        count = operations.count_of_all(plant, days)
+        figures.add("count(*), first run", "CPU ms", count.cpu_ms_unless_refused(cluster))
+        figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
     figures.add("flush of a row with its planning", "CPU ms", operations.flush_ms(cluster, plant))
 
 
