@@ -23,10 +23,11 @@ OPERATIONS = (
     "Rename */files-N.tmp */files-N",  # a page of the catalog
     "Remove */files-N",
     "Rename */raft/N.log */raft/N.log.tmp",  # A log segment is kept for reuse.
-    "Rename */move-*.parquet.part *",
     "Remove */root.trial/N.parquet",  # a DROP
 )
 SNAPSHOT_OPERATIONS = ("Write */staged/snapshot/*", "Rename */staged/snapshot/* */root.*")
+PULLED_MOVE = "Rename */move-*.parquet.part *"
+LINKED_MOVE = "Link */move-*.parquet"
 
 PLANT, TRIAL = range(len(DATABASES))
 LONGEST_WRITE_MINUTES = 1_500
@@ -93,7 +94,10 @@ class Client:
 
 def needed_operations(cluster: LocalCluster) -> tuple[str, ...]:
     """Patterns for `cuts.kind_of`. Without one of these operations, a run would test less than it claims."""
-    return OPERATIONS + SNAPSHOT_OPERATIONS if _can_lose_a_node(cluster) else OPERATIONS
+    if _can_lose_a_node(cluster):
+        # Each node is in both groups of the move, so it has the files already.
+        return (*OPERATIONS, *SNAPSHOT_OPERATIONS, LINKED_MOVE)
+    return (*OPERATIONS, PULLED_MOVE)
 
 
 def _can_lose_a_node(cluster: LocalCluster) -> bool:
