@@ -159,6 +159,18 @@ def test_a_header_whose_link_drops_large_packets_leads_nothing_until_the_link_is
     assert {} == scene.problems(*scene.nodes)
 
 
+def test_such_a_header_gives_up_a_successor_that_cannot_get_its_last_entry():
+    """Nothing waits for a commit, so the leader sees no stall. It prefers the successor with the lowest identifier."""
+    scene = LinkScene().begin()
+    behind, level = sorted([scene.follower, scene.third], key=lambda node: node.node.context.me.identifier)
+    scene.network.drops_large.add(behind.place)
+    assert scene.write_text(scene.header, 3_000) is None
+    scene.network.drops_large.add(scene.header.place)
+    scene.network.drops_large.remove(behind.place)
+    scene.until(lambda: scene.group in scene.led_by(level), 30_000)
+    assert scene.write_text(behind, 3_000) is None
+
+
 @long
 def test_a_planted_bug_is_found_if_all_probes_are_small(monkeypatch):
     monkeypatch.setattr(LinkWatch, "_send_large", lambda *arguments: None)

@@ -185,8 +185,17 @@ class LeadershipTransfer:
         handover.sent = None
 
     def tick(self) -> None:
-        if self._handover is not None and self._state.now_ms >= self._handover.deadline_ms:
-            self._end()
+        """End a hand-over that takes too long.
+
+        If the target still lacks committed entries, its link may never carry them. So the next try goes to another.
+        """
+        handover = self._handover
+        if handover is None or self._state.now_ms < handover.deadline_ms:
+            return
+        target = handover.target
+        if target in self._progress and self._progress[target].match_index < self._state.commit_index:
+            self._back_off_from(target)
+        self._end()
 
     def _end(self) -> None:
         """End the hand-over. The leader continues, unless the membership excludes it."""
