@@ -19,6 +19,8 @@ from iotdb_cluster.types.status.report import group_name
 from iotdb_cluster.types.zones import zone_of
 
 DATABASES_SHOWN = 10
+UNPREPARED_FILES_SHOWN = 2_000
+"""The newest files always wait, and a busy plant writes about a thousand a day."""
 COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
 
 
@@ -88,6 +90,9 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
         if (days := node.certificate_expiry_days) is not None:
             text = f"the certificate of {address_text((node.ip, node.meta_port))} expires in {days:.0f} days"
             console.print(text, markup=False)
+        if (files := node.unprepared_files or 0) >= UNPREPARED_FILES_SHOWN:
+            text = f"{address_text((node.ip, node.meta_port))} has {files:,} data files left to summarize or merge"
+            console.print(f"{text}; long queries are slower until then", markup=False, soft_wrap=True)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
 

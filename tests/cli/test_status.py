@@ -380,6 +380,15 @@ def test_the_verdict_forgets_a_refused_write_after_an_hour(answers, terminal):
     assert (True, False) == (text.startswith("no problems"), "refused" in text)
 
 
+def test_the_work_on_an_old_history_shows_its_progress_and_is_no_problem(answers, terminal):
+    answers |= {9001: healthy(1, unprepared_files=58_000), 9002: healthy(2, unprepared_files=64), 9003: healthy(3)}
+    text = run_status().output
+    assert text.startswith("no problems")
+    assert ["127.0.0.1:9001 has 58,000 data files left to summarize or merge"] == [
+        line.partition(";")[0] for line in text.splitlines() if "data files left" in line
+    ]
+
+
 def test_refused_writes_fail_no_check_of_a_script(answers):
     answers |= {9001: healthy(1), 9002: healthy(2, refused_write_age_s=5), 9003: healthy(3)}
     done = run_status("--strict")

@@ -83,7 +83,11 @@ def test_an_old_history_gets_summaries_only_after_the_upgrade():
     fill(scene)
     scene.run_ms(2 * IDLE_MS)
     assert [[], [], []] == [summaries_of(node) for node in scene.nodes]
-    scene.restart_all()
-    scene.settle()
+    with patch.object(summary_keeper, "write_next_summary", return_value=False):
+        scene.restart_all()
+        scene.settle()
+        scene.run_ms(2 * IDLE_MS)
+    before = [node.node.report().unprepared_files for node in scene.nodes]
     scene.run_ms(3 * IDLE_MS)
     check_answers(scene, list(TIMES))
+    assert max(node.node.report().unprepared_files for node in scene.nodes) < min(before)

@@ -57,6 +57,8 @@ class NodeStatus:
     zone: str = ""
     """Its setting `zone`, or else its address."""
     disk_free_bytes: int | None = None
+    unprepared_files: int | None = None
+    """The data files that wait for a summary or for compaction. After an upgrade or a copy, they may be all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -407,6 +409,7 @@ def _node_status(node: Node, survey: Survey) -> NodeStatus:
         share=round(newest.share_of(node.identifier), 3),
         zone=zones_in(survey)[node.identifier],
         disk_free_bytes=None if report is None else report.disk_free_bytes,
+        unprepared_files=None if report is None else report.unprepared_files,
     )
 
 

@@ -63,6 +63,8 @@ class Context:
     """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
     ballast_bytes: int = 0
     """The size of the ballast, as of its last check."""
+    unprepared_files: int = 0
+    """The data files that wait for a summary or for compaction, as of the last look of `SummaryKeeper`."""
     room_on_all_nodes: Callable[[], tuple[int, str]] = lambda: (1 << 62, "")
     """The bytes for series that the fullest node has left, and its name. Set once the node is wired."""
 

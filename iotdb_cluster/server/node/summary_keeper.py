@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
-from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.server.query.scan.summary_upkeep import unprepared_files, write_next_summary
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 
@@ -40,7 +40,9 @@ class SummaryKeeper:
             if not has_worked:
                 await pause(Deadline.after(clock, IDLE_MS), self._end)
             has_worked = False
-            for member in self._groups if self._may_write else ():
+            members = list(self._groups) if self._may_write else []
+            self._context.unprepared_files = sum(unprepared_files(member.store) for member in members)
+            for member in members:
                 begun_at_ms = clock.now_ms()
                 if self._write_next(member):
                     has_worked = True

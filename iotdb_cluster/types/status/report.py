@@ -466,6 +466,8 @@ class Report:
     """True while the HTTP gateway beside the node serves. None before 0.7."""
     copy_floor_bytes: int = 0
     """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
+    unprepared_files: int = 0
+    """The data files that wait for a summary or for compaction. The newest ones always do."""
 
     @property
     def meta(self) -> GroupReport | None:

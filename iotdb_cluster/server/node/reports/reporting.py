@@ -137,6 +137,7 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         disk_reserve_bytes=settings.disk_reserve_mb * MIB,
         copy_floor_bytes=copy_floor_bytes(context),
         ballast_bytes=context.ballast_bytes,
+        unprepared_files=context.unprepared_files,
         is_disk_overstated=context.is_disk_overstated,
         overload_refusals=context.admission.recent_refusal_count,
         samples=(

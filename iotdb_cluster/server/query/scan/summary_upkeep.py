@@ -9,7 +9,7 @@ from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.server.query.scan.summary_builder import build_summary
 from iotdb_cluster.storage.timeseries.store_reads import StoreReads
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
-from iotdb_cluster.storage.timeseries.summaries.planning import next_span
+from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unprepared_count
 
 log = structlog.get_logger()
 
@@ -26,6 +26,15 @@ def write_next_summary(
     databases = store.databases()
     store.summaries.keep_only(databases)
     return any(_write_next(store, database, has_room_for, check) for database in databases)
+
+
+def unprepared_files(store: StoreReads) -> int:
+    """About how many data files of a store wait for work in the background."""
+    count = 0
+    for database in store.databases():
+        with store.pinned_files(database) as (files, _):
+            count += unprepared_count(files, store.summaries.coverage(database, files))
+    return count
 
 
 def _write_next(

@@ -105,6 +105,10 @@ class SummaryIndex:
     hours: Blocks | None
 
     @property
+    def source_count(self) -> int:
+        return len(self.packed_sources) // _SOURCE.size
+
+    @property
     def sources(self) -> list[SourceFile]:
         return list(map(SourceFile._make, _SOURCE.iter_unpack(self.packed_sources)))
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Container, Iterator, Sequence
 from itertools import islice
+from math import inf
 from operator import attrgetter
 
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
@@ -32,6 +33,14 @@ def next_span(files: FileSet, coverage: Coverage, damaged: Container[str]) -> Sp
             if is_settled and not any(file.directory_path in damaged for file in files.between(*span)):
                 return span
     return None
+
+
+def unprepared_count(files: FileSet, coverage: Coverage) -> int:
+    """About how many files wait for a summary, or for compaction to finish with their partition."""
+    current = [summary.index for summary in coverage.summaries if summary not in coverage.outdated]
+    unsummarized = sum([len(page.files) for page in files.pages]) - sum([index.source_count for index in current])
+    unfinished = files.partitions_in((*_UNSETTLED, PartitionState.DEFERRED), before=inf)
+    return max(unsummarized, sum([len(partition.files) for partition in unfinished]))
 
 
 def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
