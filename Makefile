@@ -182,7 +182,7 @@ VERSIONS := tests/project/test_dependencies.py
 test-versions: $(VENV)/.has-test
 	$(PYTEST) -m long $(VERSIONS)
 
-YEARS := tests/years tests/process/test_full_disk.py
+YEARS := tests/years tests/process/test_full_disk.py tests/process/test_nearly_full_disks.py
 
 test-years: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack, contextmanager
+from itertools import product
 
 import pytest
 from thriftpy2.thrift import TApplicationException
@@ -33,6 +34,9 @@ pytestmark = [pytest.mark.process, pytest.mark.long]
 SEED = 1
 OPERATIONS_OF_STEP = 60
 """Each fault lasts until the clients have completed so many writes, and so many strong reads."""
+OLD_DAY_MS = -10 * 86_400_000
+KEPT_ENTRIES = 20
+"""A leader keeps so many entries in its log, and ten times as many in its archive."""
 AGREE = -1
 """The response of `removeNode` if the removal has begun."""
 
@@ -90,10 +94,16 @@ def test_the_checker_knows_a_register(porcupine, tmp_path, operations, expected)
 
 
 def faults_and_changes(site):
-    """Two nodes join, and two leave. A kill or a split strikes during each change, and between the changes."""
+    """A node comes back in each way that there is. Then two nodes join, and two leave.
+
+    A kill or a split strikes during each change, and between the changes.
+    """
     machines = site.machines(5)
-    site.init(machines, http_port=0, rpc_port=0, pg_port=0, open_cluster_ports="true")
+    site.init(machines, http_port=0, rpc_port=0, pg_port=0, open_cluster_ports="true", log_keep_entries=KEPT_ENTRIES)
     cluster = Cluster(machines[:3])
+    cluster.return_from_archive(machines[0])
+    cluster.return_by_copy(machines[1])
+    cluster.return_with_damage(machines[2])
     for new, faults in zip(machines[3:], [(cluster.split, cluster.kill), (cluster.kill, cluster.split)], strict=True):
         during_addition, during_removal = faults
         cluster.split(cluster.leader())
@@ -152,11 +162,47 @@ class Cluster:
     # -- faults
 
     def kill(self, machine):
+        with self._dead(machine):
+            self.wait_for_operations(f"the death of {machine.ip}")
+
+    def return_from_archive(self, machine):
+        with self._dead(machine):
+            self._fill_logs(machine, KEPT_ENTRIES)
+            wait_for(lambda: any(files_of(each, "raft/archive/*/*") for each in self.members), "a leader archives")
+        self.wait_for_operations(f"the return of {machine.ip}")
+
+    def return_by_copy(self, machine):
+        """The node keeps the files of an old day, and fetches those of the registers."""
+        self._fill_logs(machine, 1, first_time=OLD_DAY_MS)
+        old_files = files_of(machine, "data/*/*/*.parquet")
+        with self._dead(machine):
+            self._fill_logs(machine, 10 * KEPT_ENTRIES)
+        wait_for(lambda: "snapshot_installed" in log_of(machine), "the node has copied what it lacked")
+        assert old_files & files_of(machine, "data/*/*/*.parquet"), "the copy has kept no file"
+        self.wait_for_operations(f"the return of {machine.ip}")
+
+    def return_with_damage(self, machine):
+        with self._dead(machine):
+            newest = max(files_of(machine, "data/*/*/*.parquet"), key=lambda path: path.stat().st_mtime)
+            newest.write_bytes(newest.read_bytes()[:-20])
+        wait_for(lambda: not newest.exists(), "the node has replaced its damaged file")
+        self.wait_for_operations(f"the repair of {machine.ip}")
+
+    @contextmanager
+    def _dead(self, machine):
         self._processes[machine].kill()
         self._processes[machine].wait()
-        self.wait_for_operations(f"the death of {machine.ip}")
+        yield
         self._start(machine)
         wait_until_serving([machine])
+
+    def _fill_logs(self, machine, entries, first_time=0):
+        """Give each database so many entries through another node, and flush them."""
+        other = next(each for each in self.members if each is not machine)
+        with other.session(repeatable=True) as session:
+            for device, number in product(DEVICES, range(entries)):
+                session.insert_row(device, first_time + number, ["filler"], [number])
+            session.execute("FLUSH")
 
     def split(self, machine):
         """The other nodes cannot reach this one, but its clients can."""
@@ -214,6 +260,14 @@ class Cluster:
             machine.configure(seed_nodes=",".join(f"{each.ip}:{META_PORT}:{DATA_PORT}" for each in self.members))
         command = [*machine.inside, sys.executable, "-m", "iotdb_cluster", mode]
         self._processes[machine] = subprocess.Popen(command, cwd=machine.home)
+
+
+def files_of(machine, pattern):
+    return set((machine.home / "data").glob(pattern))
+
+
+def log_of(machine):
+    return (machine.home / "data" / "log" / "node.log").read_text()
 
 
 def report_of(machine):

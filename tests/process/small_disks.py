@@ -60,6 +60,12 @@ def running_on_small_disks(cluster, kind="ext4"):
         yield
 
 
+def fill_to_80_percent(directory):
+    usage = shutil.disk_usage(directory)
+    with open(directory / OTHER_FILE, "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, max(1, usage.free - usage.total // 5))
+
+
 def fill(directory, name=OTHER_FILE):
     """Take all free space, also what the file system gives back only when it has placed the earlier writes."""
     with open(directory / name, "ab", buffering=0) as file:

@@ -1,7 +1,5 @@
 """A rolling upgrade from 0.7.0 with thousands of files, on disks that are 80 % full. Mounting them needs root."""
 
-import os
-import shutil
 import signal
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,7 +12,7 @@ from iotdb_cluster import Session
 from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from tests.process.clusters import all_written
 from tests.process.conftest import wait_for
-from tests.process.small_disks import OTHER_FILE, small_disk
+from tests.process.small_disks import fill_to_80_percent, small_disk
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
 from tests.upgrade.test_real_releases import assert_nothing_is_lost, command, restart, steady_writers, upgrade_of
 
@@ -58,12 +56,6 @@ def assert_has_history(machine):
 
 def file_count(machine):
     return len(list(machine.data.glob("data/*/root.plant/*.parquet")))
-
-
-def fill_to_80_percent(directory):
-    usage = shutil.disk_usage(directory)
-    with open(directory / OTHER_FILE, "wb") as file:
-        os.posix_fallocate(file.fileno(), 0, usage.free - usage.total // 5)
 
 
 def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_killed(tmp_path):
