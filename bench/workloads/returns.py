@@ -1,6 +1,8 @@
-"""What the return of a node and the repair of a file cost in bytes, with a short and a long history."""
+"""The bytes of a return, a repair and a backup from another replica, with a short and a long history."""
 
 import itertools
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -30,7 +32,7 @@ WAIT_S = 3_600
 
 
 def returns(run: Run) -> None:
-    """A node returns after its log was dropped, and then repairs a file, with 200 MB and with 2 GB, beside a writer."""
+    """A node returns after its log was dropped, repairs a file, and serves a backup, with 200 MB and with 2 GB."""
     long_count = run.scaled(REQUESTS, least=HISTORY_FACTOR)
     missed = run.scaled(MISSED_REQUESTS, least=3)
     for cluster in run.clusters:
@@ -68,7 +70,21 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int, missed: 
         session.query(count) as result,
     ):
         check(result.to_arrow(), [(requests + missed) * DEVICES * ROWS], "the count after the repair")
+
+    first_backup_bytes = _backup_bytes(cluster, leader)
+    cluster.local.kill(leader)
+    _write(cluster, range(requests + missed, requests + 2 * missed))
+    added_bytes = _backup_bytes(cluster, node) - first_backup_bytes
+    run.add(f"{name}, added by the next backup while its source is off, MB", cluster, added_bytes / 1e6)
     return return_bytes
+
+
+def _backup_bytes(cluster: Cluster, node: LocalNode) -> int:
+    """Make a backup through a node. Return the size of all its generations."""
+    destination = cluster.directory / "backup"
+    command = ["-m", "iotdb_cluster.cli.main", "backup", str(destination), "--node", f"{node.ip}:{node.client_port}"]
+    subprocess.run([sys.executable, *command], cwd=cluster.source_directory, check=True, stdout=subprocess.DEVNULL)
+    return sum(file.stat().st_size for file in destination.glob("files/*/*"))
 
 
 def _write(cluster: Cluster, requests: range) -> None:
