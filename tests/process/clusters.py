@@ -15,7 +15,8 @@ GROUPS = tuple(f"root.s{number:02}" for number in range(8))
 class Writer:
     """Writes rows with ascending times and unique values to one device, and keeps what was acknowledged."""
 
-    def __init__(self, cluster, group, **options):
+    def __init__(self, cluster, group, *, pause_s=0, **options):
+        self._pause_s = pause_s
         self._options = options
         self.group = group
         self.acknowledged = {}
@@ -29,7 +30,7 @@ class Writer:
     def _run(self):
         with Session(self._nodes, timeout_ms=30_000, **self._options) as session:
             number = 0
-            while not self._end.is_set():
+            while not self._end.wait(self._pause_s):
                 number += 1
                 try:
                     session.insert_row(f"{self.group}.d", number, ["v"], [number * 3])

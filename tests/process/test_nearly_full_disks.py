@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -29,6 +30,8 @@ ROWS_A_DAY = 1_500
 CELLS_A_DAY = len(DEVICES) * len(FIELDS) * ROWS_A_DAY
 MISSED_DAYS = 3
 CHANGE_TIMEOUT_S = 600
+POLL_S = 0.25
+"""More frequent reports would keep the nodes busy."""
 
 SETTINGS = {
     "disk_reserve_mb": 5,  # 2 % of a disk
@@ -60,6 +63,7 @@ class Plant:
         self.day_count += 1
 
     def copying_nodes(self):
+        time.sleep(POLL_S)
         reports = [(node, report_of(node)) for node in self.cluster.nodes]
         return [node for node, report in reports if report is not None and is_copying(report)]
 
@@ -79,6 +83,7 @@ class Plant:
 
     def is_level(self, nodes):
         """True if these are the members, and each has applied what was committed a moment ago."""
+        time.sleep(POLL_S)
         reports = [report_of(node) for node in nodes]
         if None in reports or not has_settled(self.cluster, len(nodes)):
             return False
@@ -152,7 +157,7 @@ def test_a_node_returns_a_file_is_repaired_a_node_joins_and_another_leaves(plant
         fill_to_80_percent(node.directory)
 
     with ExitStack() as stack:
-        writer = Writer(cluster, DATABASE)
+        writer = Writer(cluster, DATABASE, pause_s=0.2)
         stack.callback(writer.stop)
 
         cluster.kill(first)
