@@ -25,7 +25,7 @@ OPERATIONS = (
     "Rename */raft/N.log */raft/N.log.tmp",  # A log segment is kept for reuse.
     "Remove */root.trial/N.parquet",  # a DROP
 )
-SNAPSHOT_OPERATIONS = ("Write */staged/snapshot/*", "Rename */staged/snapshot/* */root.*")
+SNAPSHOT_OPERATIONS = ("Write */staged/copy/*", "Rename */staged/copy/* */root.*")
 PULLED_MOVE = "Rename */move-*.parquet.part *"
 LINKED_MOVE = "Link */move-*.parquet"
 

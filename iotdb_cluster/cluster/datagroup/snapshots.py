@@ -33,6 +33,7 @@ from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, OfferHead
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
@@ -52,9 +53,6 @@ REFUSED_PAUSE_MAX_TIMEOUTS = 10
 """The longest such pause, in multiples of `election_timeout_max_ms`."""
 
 OFFER_NUMBER_MAX = 1 << 62
-
-STAGED_SNAPSHOT = "snapshot"
-"""The directory for the files of snapshots that are being pulled."""
 
 
 class Member(Protocol):
@@ -307,10 +305,7 @@ class SnapshotReceiver:
 
     async def _copy_and_install(self, member: Member, offer: RemoteHistory) -> None:
         context, store = self._context, member.store
-        for other in store.staged():
-            if other != STAGED_SNAPSHOT:
-                store.discard_staged(other)
-        directory = store.stage_directory(STAGED_SNAPSHOT)
+        directory = f"{store.history.directory}/{STAGED_DIRECTORY}"
         report = partial(self.note_copy, member.group)
         copy = StoreCopy(context, member.group, store, offer, directory, report, member.room.bytes_for_smaller_snapshot)
         async with copy.staged() as result:

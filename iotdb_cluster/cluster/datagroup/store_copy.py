@@ -53,7 +53,7 @@ class StagedCopy:
 
 
 class StoreCopy:
-    """One attempt to copy an offer. The next attempt goes on with the files in `directory`, whatever its source.
+    """One attempt to copy an offer. The next attempt goes on with the files below `directory`, whatever its source.
 
     `report` is called with the progress, and with the reason of a failure. `granted_bytes` may be used on a full disk,
     if the copy frees more than it needs.

@@ -18,13 +18,20 @@ from iotdb_cluster.types.paths import ROOT
 
 _SOURCE_PREFIX = "from-"
 
+_OWN_NAME = "copy"
+"""Releases before 0.8 stage their files in other directories of the same parent, and fail on any other layout there.
+
+A node may change its release in the middle of a copy. Each release then removes the directories of the other whole.
+"""
+
 
 class StagingArea:
-    """One copy uses it at a time."""
+    """It has `parent` to itself. One copy uses it at a time."""
 
-    def __init__(self, disk: Disk, directory: str) -> None:
+    def __init__(self, disk: Disk, parent: str) -> None:
         self._disk = disk
-        self.directory = directory
+        self._parent = parent
+        self.directory = f"{parent}/{_OWN_NAME}"
 
     def path_of(self, file: DataFile) -> str:
         return f"{self.directory}/{file.directory_path}"
@@ -59,12 +66,14 @@ class StagingArea:
 
     def remove_all_but(self, files: Sequence[DataFile]) -> None:
         """Remove the other fetched files, complete or not. The records of their sources stay."""
+        for name in self._disk.list_directory(self._parent):
+            if name != _OWN_NAME:
+                self._disk.remove_directory(f"{self._parent}/{name}")
         needed = {file.directory_path for file in files}
         for name in self._disk.list_directory(self.directory):
-            if name.startswith(f"{ROOT}."):
-                paths = [f"{name}/{each}" for each in self._disk.list_directory(f"{self.directory}/{name}")]
-            else:
-                paths = [] if name.startswith(_SOURCE_PREFIX) else [name]
+            if not name.startswith(f"{ROOT}."):
+                continue
+            paths = [f"{name}/{each}" for each in self._disk.list_directory(f"{self.directory}/{name}")]
             for path in paths:
                 if path.removesuffix(PART_SUFFIX) not in needed:
                     self._disk.remove(f"{self.directory}/{path}")

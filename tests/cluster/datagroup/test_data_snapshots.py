@@ -66,12 +66,13 @@ class Follower:
 
 
 def test_what_earlier_releases_have_pulled_is_removed() -> None:
+    """Release 0.7 fails on a directory inside `snapshot`, so nothing may be staged there."""
     follower = Follower()
     follower.disk.write_durably("data/7/staged/1-7/0", b"of an earlier version")
-    follower.disk.write_durably(f"{STAGING}/0", b"a file that was merged since")
+    follower.disk.write_durably("data/7/staged/snapshot/0", b"of release 0.7")
     with pytest.raises(Busy, match="flushed"):
         follower.receive()
-    assert ["snapshot"] == follower.disk.list_directory("data/7/staged")
+    assert ["copy"] == follower.disk.list_directory("data/7/staged")
     assert ["from-2", "root.sg"] == follower.disk.list_directory(STAGING)
 
 

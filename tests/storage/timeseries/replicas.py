@@ -15,7 +15,8 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 
 GROUP = GroupId(7)
-STAGING = "data/7/staged/snapshot"
+STAGED = "data/7/staged"
+STAGING = f"{STAGED}/copy"
 SETTINGS = Settings(disk_reserve_mb=1, slot_move_mb_per_second=1_000_000, snapshot_timeout_ms=60_000)
 
 
@@ -61,20 +62,20 @@ def context_of(disk, source):
     return SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False)
 
 
-def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, reports=None):
+def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, reports=None, directory=STAGED):
     """Make `store` equal to the source's files. Return the bytes of files that were fetched."""
     context, before = context_of(disk, source), source.file_bytes
     report = (reports if reports is not None else []).append
 
     async def run(data):
         offer = RemoteHistory.of(data, source.list_periods)
-        async with StoreCopy(context, GROUP, store, offer, STAGING, report).staged() as result:
+        async with StoreCopy(context, GROUP, store, offer, directory, report).staged() as result:
             before_install()
             store.install(result.manifest, result.staged)
 
     with source.offer(is_paged=is_paged) as data:
         drive(run(data), MonotonicClock())
-    disk.remove_directory(STAGING)
+    disk.remove_directory(directory)
     return source.file_bytes - before
 
 

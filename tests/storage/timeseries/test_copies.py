@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import DiskNearlyFull, MalformedInput, OutcomeUnknown, PathNotFound, RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail
+from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -291,6 +292,20 @@ def test_a_copy_goes_on_with_another_member():
     rest = copy(Source(other.store, other.disk, number=3), empty.store, empty.disk)
     assert files_of(other)[-1].size == rest
     assert content_hash(other.store) == content_hash(empty.store)
+
+
+def test_a_repair_removes_what_release_0_7_has_pulled(tmp_path):
+    """That release has a directory for each source. Only a real disk refuses to remove a directory like a file."""
+    leader, disk = replica(2), RealDisk(tmp_path)
+    disk.write_durably("repair/7/2/0.parquet", b"pulled before the upgrade")
+    empty = Bench(disk, StoreSettings())
+
+    def check_removed():
+        assert ["copy"] == disk.list_directory("repair/7")
+
+    copy(Source(leader.store, leader.disk), empty.store, disk, directory="repair/7", before_install=check_removed)
+    assert content_hash(leader.store) == content_hash(empty.store)
+    disk.close()
 
 
 def test_a_crash_at_any_step_leaves_the_old_content_or_the_new():
