@@ -50,10 +50,14 @@ def copy_floor_bytes(context: Context) -> int:
     never be the cause of that. Once the disk is low for other reasons, there is no wait left to protect.
     """
     reserve_bytes = context.settings.disk_reserve_mb * MIB
-    low_bytes = low_disk_bytes(reserve_bytes)
-    if context.may_expiry_wait and context.disk.free_bytes() >= low_bytes:
-        return low_bytes + reserve_bytes // 2
+    if _protects_expiry_wait(context):
+        return low_disk_bytes(reserve_bytes) + reserve_bytes // 2
     return reserve_bytes // 2
+
+
+def _protects_expiry_wait(context: Context) -> bool:
+    low_bytes = low_disk_bytes(context.settings.disk_reserve_mb * MIB)
+    return context.may_expiry_wait and context.disk.free_bytes() >= low_bytes
 
 
 def _plan_kind(entry: Entry) -> bytes:
@@ -168,9 +172,11 @@ class DiskRoom:
         """What a follower may write for a snapshot that is smaller than its own files.
 
         Inserts may have used up `bytes_to_catch_up` long before. No flush must follow a snapshot, so it may also take
-        most of the space that was kept for one.
+        most of the space that was kept for one. But like any copy, it must not end the wait of an expiry.
         """
         free_bytes = self.measure()
+        if _protects_expiry_wait(self._context):
+            return self.copy_room_bytes()
         return max(0, free_bytes - max(MIB, free_bytes // 4))
 
     def reclaim(self) -> Reclaim | None:
