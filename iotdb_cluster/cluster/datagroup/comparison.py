@@ -6,8 +6,9 @@ memory has had the same points all the while, also after the entry at which the 
 be equal. All other ranges, and those whose checksums are not known yet, are left to a later comparison.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -19,7 +20,7 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.store_history import PresentDatabase
 from iotdb_cluster.types.identity import LogIndex, Node
-from iotdb_cluster.types.periods import Checksum, PeriodSummary, pair_up, sum_of
+from iotdb_cluster.types.periods import Checksum, Own, Pair, PeriodSummary, TimeRange, pair_up, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 PAGE_ATTEMPTS = 3
@@ -55,19 +56,49 @@ async def present_page(member: DataGroupMember, request: PresentRequest, deadlin
     return PresentPage(applied, last, tuple(map(ListedPeriod.of, summaries)))
 
 
-async def differences_from(peer: Node, member: DataGroupMember, database: str) -> list[Difference]:
+async def differences_from(
+    peer: Node, member: DataGroupMember, database: str, earlier: Sequence[Difference]
+) -> list[Difference]:
     """Compare all periods of a database with those of another member. Raise `RequestError` if that is not possible now.
 
-    The own periods that differ are noted as disputed, so that no copy destroys them.
+    An `earlier` difference stays if some of its times cannot be compared now, because nothing shows that it has ended.
     """
     differences: list[Difference] = []
+    skipped: list[TimeRange] = []
     first = LEAST_TIME
     while first <= GREATEST_TIME:
         present, page = await _both_at_one_entry(peer, member, database, first)
         checksums = member.store.history.checksums_of(database, present.widened)
-        differences += _differences(present, checksums, page, first)
+        for pair in _pairs(present, checksums, page, first):
+            own = sum_of(each.checksum for each in pair.own)
+            other = sum_of(each.checksum for each in pair.other)
+            if own is None or other is None or pair.last > page.last:
+                skipped.append(pair)
+            elif own != other:
+                differences.append(Difference(pair.first, pair.last, own, other))
         first = page.last + 1
-    return differences
+    replaced = set(_overlapping(earlier, differences))
+    unresolved = [each for each in _overlapping(earlier, skipped) if each not in replaced]
+    return sorted([*differences, *unresolved], key=attrgetter("first"))
+
+
+def note_disputes(member: DataGroupMember, database: str, differences: Sequence[Difference]) -> None:
+    """Note the own periods of these times as disputed, so that no copy destroys them.
+
+    A note ends with the files of its period. So call this again for as long as the differences last.
+    """
+    history = member.store.history
+    present = history.present(database)
+    if present is None:
+        return
+    checksums = history.checksums_of(database, present.widened)
+    for period in _overlapping(list(present.periods_from(LEAST_TIME)), differences):
+        checksums.note_dispute(period)
+
+
+def _overlapping(ranges: Sequence[Own], others: Sequence[TimeRange]) -> list[Own]:
+    """The ranges that overlap one of `others`. They must have no common time among themselves."""
+    return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]
 
 
 async def _both_at_one_entry(
@@ -109,21 +140,13 @@ def _summaries(
     return [*in_files, *(PeriodSummary(*span, size=0) for span in present.memory_spans())]
 
 
-def _differences(
+def _pairs(
     present: PresentDatabase, checksums: PeriodChecksums, page: PresentPage, first: int
-) -> Iterator[Difference]:
+) -> Iterator[Pair[PeriodSummary, PeriodSummary]]:
     periods: list[Period] = []
     for period in present.periods_from(first):
         if period.first > page.last:
             break
         periods.append(period)
     theirs = [listed.summary() for listed in page.periods]
-    for pair in pair_up(_summaries(present, checksums, periods, first), theirs):
-        own = sum_of(each.checksum for each in pair.own)
-        other = sum_of(each.checksum for each in pair.other)
-        if own is None or other is None or own == other or pair.last > page.last:
-            continue
-        for period in periods:
-            if pair.first <= period.first <= pair.last:
-                checksums.note_dispute(period)
-        yield Difference(pair.first, pair.last, own, other)
+    return pair_up(_summaries(present, checksums, periods, first), theirs)

@@ -10,7 +10,7 @@ from itertools import product
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup.comparison import Difference, differences_from
+from iotdb_cluster.cluster.datagroup.comparison import Difference, differences_from, note_disputes
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
@@ -54,7 +54,7 @@ class _Replica:
     databases: dict[str, SettledPeriods] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
     """The databases that the present round has yet to look at."""
-    differences: dict[tuple[NodeId, str], DifferenceReport] = field(default_factory=dict)
+    differences: dict[tuple[NodeId, str], list[Difference]] = field(default_factory=dict)
     """By peer and database. It is replaced as a whole, because other threads read it."""
 
 
@@ -70,8 +70,12 @@ class HistoryChecks:
 
     def reports(self) -> tuple[DifferenceReport, ...]:
         """For any thread."""
-        replicas = [replica for member, replica in self._replicas.items() if not member.is_closed]
-        return tuple(report for replica in replicas for _, report in sorted(replica.differences.items()))
+        return tuple(
+            _report(member, peer, database, differences)
+            for member, replica in self._replicas.items()
+            if not member.is_closed
+            for (peer, database), differences in sorted(replica.differences.items())
+        )
 
     async def step(self, is_stopping: Callable[[], bool]) -> None:
         clock = self._context.clock
@@ -151,10 +155,10 @@ class HistoryChecks:
         return True
 
     async def _compare(self, member: DataGroupMember, replica: _Replica, is_stopping: Callable[[], bool]) -> None:
-        """A difference stays in the reports until a comparison with the same member finds none."""
+        """A difference stays in the reports until a comparison with the same member finds its times equal."""
         identifiers, databases = self._peers_of(member), member.store.databases()
         known = replica.differences
-        found = {key: report for key, report in known.items() if key[0] in identifiers and key[1] in databases}
+        found = {key: earlier for key, earlier in known.items() if key[0] in identifiers and key[1] in databases}
         unreachable: set[NodeId] = set()
         is_complete = True
         for identifier, database in product(identifiers, databases):
@@ -162,7 +166,7 @@ class HistoryChecks:
             if peer is None or identifier in unreachable or is_stopping():
                 continue
             try:
-                differences = await differences_from(peer, member, database)
+                differences = await differences_from(peer, member, database, known.get((identifier, database), ()))
             except RequestError as error:
                 # `status` shows a member that is off or behind.
                 log.debug("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
@@ -172,7 +176,7 @@ class HistoryChecks:
                 continue
             found.pop((identifier, database), None)
             if differences:
-                found[identifier, database] = _report(member, identifier, database, differences)
+                found[identifier, database] = differences
             if differences and (identifier, database) not in known:
                 ranges = [(each.first, each.last) for each in differences[:LOGGED_RANGES]]
                 log.error("replicas_differ", group=member.group, peer=str(peer), database=database, times=ranges)
@@ -180,6 +184,8 @@ class HistoryChecks:
         pause_ms = COMPARE_AGAIN_MS if is_complete and not found else FIRST_COMPARISON_MS
         replica.compare_at_ms = self._context.clock.now_ms() + pause_ms
         if found and not member.is_closed:
+            for (_, database), differences in found.items():
+                note_disputes(member, database, differences)
             member.store.history.cache.save(member.room.copy_room_bytes())
 
 
