@@ -5,8 +5,9 @@ import pytest
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep
-from iotdb_cluster.storage.partition.moves import MoveStep
-from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.partition.moves import Adoption, MoveStep
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import (
@@ -50,6 +51,21 @@ def test_a_fence_refuses_all_plans_until_the_unfence(plan: Plan) -> None:
     slots.check(InsertPlan(1, f"{OTHER}.d", ("s",), ("1",)))
     slots.apply(GroupStep(MoveStep.UNFENCE, 1, (slot_of(HERE),)))
     slots.check(plan)
+
+
+@pytest.mark.parametrize("plan", [ExpirePlan(HERE, 9), DeleteStorageGroupPlan(HERE)])
+def test_a_fence_of_one_bucket_refuses_the_plans_that_would_delete_in_all(plan: Plan) -> None:
+    """Each member of the target copies another flush from behind the fence, and all must get the same points."""
+    slots = held(HERE)
+    buckets = tuple(range(SLOT_COUNT, SLOT_COUNT + BUCKETS))
+    slots.adopt(Adoption(0, (HERE,), buckets))
+    fenced, served = buckets[:1], buckets[1:]
+    slots.check(plan, served)
+    slots.apply(GroupStep(MoveStep.FENCE, 1, fenced))
+    with pytest.raises(SlotMoving):
+        slots.check(plan, served)
+    slots.apply(GroupStep(MoveStep.RELEASE, 1, fenced))
+    slots.check(plan, served)
 
 
 def test_an_installed_slot_is_served_once_it_is_open() -> None:
