@@ -1,6 +1,7 @@
 """The checksum of a period covers each part of each visible point, and costs only what has changed."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -78,6 +79,30 @@ def test_a_deletion_of_one_series_decodes_only_that_series(hashed):
     after = total_of(bench)
     assert everything // len(DEVICES) == hashed["points"]
     assert total_of(fresh) == after
+
+
+@pytest.mark.parametrize(
+    "change", [{"path": DEVICES[1]}, {"first": 3}, {"time": 6}], ids=["series", "first time", "last time"]
+)
+def test_a_saved_checksum_counts_only_under_the_same_deletions(change):
+    """The files stay the same. A replica that has saved nothing gives the right checksum."""
+    bench, fresh = replica(2), replica(2)
+    first_deletion = DeletePlan(5, DEVICES[0], 4)
+    second_deletion = replace(first_deletion, **change)
+    totals = [total_of(bench)]
+    for deletion in (first_deletion, second_deletion):
+        bench.write(deletion)
+        totals.append(total_of(bench))
+    fresh.write(first_deletion, second_deletion)
+    assert total_of(fresh) == totals[-1]
+    assert len(totals) == len(set(totals))
+
+
+def test_a_deletion_of_a_measurement_that_a_period_lacks_leaves_its_checksum():
+    bench = replica(2)
+    before = total_of(bench)
+    bench.write(DeletePlan(GREATEST_TIME, f"{DEVICES[0]}.other"))
+    assert before == total_of(bench)
 
 
 def test_each_round_of_an_expiry_reads_only_the_period_at_its_border(hashed):
