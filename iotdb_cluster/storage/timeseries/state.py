@@ -288,8 +288,9 @@ class StoreState:
                 memory = (*database.frozen.open_parts(), *database.active.open_parts())
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
                 widened = self.schema.widened if self.schema.widened.concerns(members) else NONE_WIDENED
-                views.append(DatabaseView(path, tuple(members), database.files, memory, concerned, widened))
-                self.pins.add([database.files])
+                view = DatabaseView(path, tuple(members), database.files, memory, concerned, widened)
+                self.pins.add([view.files])
+                views.append(view)
         return views
 
     def matching(self, pattern: Pattern, *, by_alias: bool = False) -> list[Series]:

@@ -1,9 +1,13 @@
 """A retired file stays until its last reader has ended."""
 
+from iotdb_cluster.storage.timeseries import state
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.pins import Pins
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.plans import DeletePlan
+from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.aged import write_rows
 
 OLD, NEW = (DataFile(name, "root.sg", 1, 0, 1, 5, 5, 100, b"", ()) for name in ("old", "new"))
 BEFORE = FileSet.of([OLD], StoreSettings())
@@ -29,3 +33,32 @@ def test_a_schema_file_waits_for_the_snapshot_that_reads_it():
     assert (["files-2"], {"schema-1"}) == (pins.take_free(), pins.waiting_paths)
     pins.release(["schema-1"])
     assert ["schema-1"] == pins.take_free()
+
+
+def flush_one_row(bench):
+    bench.device("root.sg.d", v=DataType.INT64)
+    write_rows(bench, "d", [5])
+    bench.flush()
+
+
+def drop_the_row(bench):
+    bench.write(DeletePlan(5, "root.sg"))
+    bench.flush()
+
+
+def test_a_reader_pins_the_state_that_it_reads_while_compaction_chooses(bench, monkeypatch):
+    """The choice replaces the list of files without the lock, so it may do that at any line of a reader."""
+    flush_one_row(bench)
+    (path,) = bench.data_paths
+    make_view = state.DatabaseView
+
+    def choose_meanwhile(*fields):
+        assert bench.store.begin_compaction() is None
+        return make_view(*fields)
+
+    monkeypatch.setattr(state, "DatabaseView", choose_meanwhile)
+    (reader,) = bench.store.open_devices(["root.sg.d"], 1)
+    drop_the_row(bench)
+    assert bench.disk.exists(path)
+    reader.close()
+    assert not bench.disk.exists(path)

@@ -34,6 +34,7 @@ class Database:
 
     path: str
     files: FileSet = NO_FILES
+    """Compaction replaces it without the lock when only states of partitions change. So a reader takes it once."""
     frozen: MemoryTable = field(default_factory=MemoryTable)
     active: MemoryTable = field(default_factory=MemoryTable)
     expired: int = NOTHING_DELETED
