@@ -691,6 +691,7 @@ class GroupStore(StoreReads):
         """Remove the whole directory. The store must not be used afterwards."""
         self.history.close()
         self.summaries.close()
+        self._place.empty_directories.close()
         self._place.disk.remove_directory(self._place.directory)
 
     def _load(self) -> None:

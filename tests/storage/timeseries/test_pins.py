@@ -7,7 +7,7 @@ from iotdb_cluster.storage.timeseries.pins import Pins
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
-from tests.storage.timeseries.aged import write_rows
+from tests.storage.timeseries.aged import times_of, write_rows
 
 OLD, NEW = (DataFile(name, "root.sg", 1, 0, 1, 5, 5, 100, b"", ()) for name in ("old", "new"))
 BEFORE = FileSet.of([OLD], StoreSettings())
@@ -62,3 +62,16 @@ def test_a_reader_pins_the_state_that_it_reads_while_compaction_chooses(bench, m
     assert bench.disk.exists(path)
     reader.close()
     assert not bench.disk.exists(path)
+
+
+def test_a_reader_of_a_dropped_store_removes_no_file_of_the_next_one(bench):
+    flush_one_row(bench)
+    paths = bench.data_paths
+    reader = bench.store.open_series("root.sg.d.v")
+    drop_the_row(bench)
+    bench.store.drop()
+    bench.reopen()
+    flush_one_row(bench)
+    assert paths == bench.data_paths
+    reader.close()
+    assert [5] == times_of(bench, "d.v")

@@ -55,9 +55,17 @@ class EmptyDirectories:
         self.lock = Lock()
         """Other threads hold it while they remove a data file, or record a move."""
         self._candidates: set[str] = set()
+        self._is_closed = False
+
+    def close(self) -> None:
+        """Remove no file from now on. A reader may outlive its store, and the next store uses the same names."""
+        with self.lock:
+            self._is_closed = True
 
     def remove_file(self, disk: Disk, directory: str, path: str) -> None:
         with self.lock:
+            if self._is_closed:
+                return
             disk.remove(f"{directory}/{path}")
             if database := path.rpartition("/")[0]:
                 self._candidates.add(database)
