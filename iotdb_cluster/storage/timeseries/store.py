@@ -497,7 +497,9 @@ class GroupStore(StoreReads):
             before |= {file.directory_path: file for file in removed}
             after |= {file.directory_path: file for file in added}
         self._files.update(after)
-        gone = [file for file in before.values() if file not in catalog.file_sets.get(file.database, NO_FILES)]
+        # A deleted series gives new facts to all files of the history. They stay, so none of them is searched.
+        unmatched = [file for path, file in before.items() if path not in after]
+        gone = [file for file in unmatched if file not in catalog.file_sets.get(file.database, NO_FILES)]
         for file in gone:
             self._files.pop(file.directory_path, None)
         retired: list[Retired] = [*gone, *(old.other_paths - catalog.other_paths)]

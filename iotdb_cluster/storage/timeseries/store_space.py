@@ -6,8 +6,9 @@ from itertools import islice
 from iotdb_cluster.storage.timeseries.jobs.choice import Usable
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
-from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer, deleted_bytes
+from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
 from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
+from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -62,15 +63,18 @@ class StoreSpace:
     def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | Survey | None:
         """A file that a reader holds would stay beside its new copy, and the last room would be gone.
 
-        If no file is known to be worth it, a survey counts the deleted rows of further ones.
+        If no file is known to be worth it, a survey counts the deleted rows of further ones. A low disk repeats this
+        choice in a turn every few seconds, so whole pages are ruled out before their files.
         """
         with self._state.lock:
             pinned = self._state.pins.file_sets
+        held_pages = {page for files in pinned for page in files.pages}
         candidates = (
             file
             for usable in databases
             for page in usable.database.files.pages
             if page.greatest_deleted_share >= reclaim.least_share
+            if page.least_left_bytes <= reclaim.most_bytes and page not in held_pages
             for file in page.files
             if file.version >= usable.least_version and not _is_held(file, pinned)
         )
@@ -84,10 +88,12 @@ class StoreSpace:
 
     def _uncounted(self, usable: Usable) -> Iterator[DataFile]:
         """The files in which a deletion may hide rows that no job has counted."""
-        deletions = self._catalog().root.deletions
-        for page in usable.database.files.pages if deletions else ():
-            for file in page.unsurveyed:
-                if file.version >= usable.least_version and hiding_in(file, deletions):
+        database = usable.database
+        deletions = [each for each in self._catalog().root.deletions if concerns(each, database.path)]
+        for page in (page for page in database.files.pages if deletions and page.unsurveyed):
+            near = [each for each in deletions if each.hides_in(page.least_clean, page.min_time, page.max_time)]
+            for file in page.unsurveyed if near else ():
+                if file.version >= usable.least_version and hiding_in(file, near):
                     yield file
 
     def waiting(self, databases: Sequence[Usable], reclaim: Reclaim) -> Iterator[WaitingSpace]:
@@ -101,11 +107,11 @@ class StoreSpace:
             if next(self._uncounted(usable), None) is not None:
                 yield WaitingSpace(Wait.TURN)
             pages = [page for page in usable.database.files.pages if page.greatest_deleted_share]
-            for file in (file for page in pages for file in page.files if deleted_bytes(file)):
+            for file in (file for page in pages for file in page.files if file.deleted_bytes):
                 if file.version < usable.least_version:
-                    yield WaitingSpace(Wait.DAMAGE, deleted_bytes(file))
+                    yield WaitingSpace(Wait.DAMAGE, file.deleted_bytes)
                 elif _is_held(file, pinned):
-                    yield WaitingSpace(Wait.READERS, deleted_bytes(file))
+                    yield WaitingSpace(Wait.READERS, file.deleted_bytes)
                 else:
                     yield from self.reclaimer.waiting([file], reclaim)
 

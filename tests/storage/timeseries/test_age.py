@@ -1,16 +1,23 @@
 """A start, a flush and the choice of a compaction touch the same, however long the history is."""
 
+from dataclasses import replace
+from math import inf
+
 import pytest
 
-from iotdb_cluster.storage.timeseries.jobs import choice, flush
+from iotdb_cluster.storage.timeseries import store_space
+from iotdb_cluster.storage.timeseries.jobs import choice, flush, joins
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
+from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
+from iotdb_cluster.storage.timeseries.parquet.file_facts import DeletedRows
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
 from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
+from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from tests.storage.timeseries.aged import ROWS, aged, settle, times_of, write_rows
+from tests.storage.timeseries.aged import ROWS, SETTINGS, aged, settle, times_of, write_rows
 from tests.storage.timeseries.timeseries_model import create, tablet
 
 YOUNG, OLD = 8, 48
@@ -172,3 +179,95 @@ def test_one_choice_looks_at_a_bounded_number_of_partitions(monkeypatch, examine
         job.finish()
     assert 8 == max(counts)
     assert OLD == sum(partition.state is PartitionState.TIDY for partition in files_of(bench).partitions())
+
+
+def calls_at_two_ages(monkeypatch, owner, name, prepare):
+    """How often a function is called by the action that `prepare` returns, in a young store and in an old one."""
+    calls = []
+    original = getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *some: calls.append(some) or original(*some))
+    counts = []
+    for partitions in (YOUNG, OLD):
+        action = prepare(partitions)
+        calls.clear()
+        action()
+        counts.append(len(calls))
+    return counts
+
+
+def test_the_end_of_a_flush_searches_no_file_that_has_only_got_new_facts(monkeypatch):
+    def prepare(partitions):
+        bench = aged(partitions)
+        bench.write(DeleteTimeseriesPlan("root.sg.a.v"))
+        job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+        job.run()
+        return job.finish
+
+    assert [0, 0] == calls_at_two_ages(monkeypatch, FileSet, "__contains__", prepare)
+
+
+def test_a_join_around_a_stray_timestamp_does_not_look_at_all_history(monkeypatch):
+    def prepare(partitions):
+        files = files_of(aged(partitions))
+        history = [replace(file, min_time=file.min_time + 1024, max_time=file.max_time + 1024) for file in files]
+        stray = replace(next(iter(files)), name="stray")
+        with_stray = FileSet.of([stray, *history], files.settings)
+        return lambda: joins.joined_around(with_stray, stray.min_time)
+
+    young, old = calls_at_two_ages(monkeypatch, joins, "load_of", prepare)
+    assert young == old
+
+
+def test_the_choice_does_not_count_all_borders_that_a_file_crosses(monkeypatch):
+    def prepare(partitions):
+        files = files_of(aged(partitions))
+        long = replace(next(iter(files)), name="long", version=0, max_time=files.max_time)
+        half_deleted = replace(long.facts, deleted=DeletedRows(rows=long.rows / 2))
+        files = files.replaced((), [replace(long, facts=half_deleted)])
+        work = choice.PartitionWork(files, files.partition_at(ROWS), -inf, files.settings, None)
+        return lambda: next(work.rewrites(inf))
+
+    young, old = calls_at_two_ages(monkeypatch, FileSet, "span_at", prepare)
+    assert young == old
+
+
+def with_a_deleted_device(partitions):
+    """The indexes are in the cache, so the flush counts the deleted rows of all files."""
+    bench = aged(partitions, start_files=partitions)
+    bench.write(DeleteTimeseriesPlan("root.sg.a.v"))
+    bench.flush()
+    return bench
+
+
+def finds_no_reclaim(bench, most_bytes):
+    def choose():
+        assert bench.store.begin_reclaim(Reclaim(1 / 64, most_bytes), lambda: most_bytes) is None
+
+    return choose
+
+
+def test_a_low_disk_looks_at_no_file_while_none_fits(monkeypatch):
+    def prepare(partitions):
+        return finds_no_reclaim(with_a_deleted_device(partitions), 1)
+
+    assert [0, 0] == calls_at_two_ages(monkeypatch, Reclaimer, "_wait_of", prepare)
+
+
+def test_a_low_disk_looks_at_no_file_while_a_reader_holds_all(monkeypatch):
+    def prepare(partitions):
+        bench = with_a_deleted_device(partitions)
+        bench.store.snapshot()
+        return finds_no_reclaim(bench, 1 << 20)
+
+    assert [0, 0] == calls_at_two_ages(monkeypatch, FileSet, "__contains__", prepare)
+
+
+def test_a_low_disk_looks_for_uncounted_rows_only_at_the_times_of_deletions(monkeypatch):
+    def prepare(partitions):
+        bench = aged(partitions, FORMAT_8, start_files=0)
+        bench.write(ExpirePlan("root.sg", 0))
+        bench.flush()
+        return lambda: bench.store.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20)
+
+    young, old = calls_at_two_ages(monkeypatch, store_space, "hiding_in", prepare)
+    assert old <= young + SETTINGS.page_files

@@ -183,7 +183,7 @@ class Chooser:
         if choice.flushes == 1:
             self._stopped_rewrites = 0
         # The job may have changed a partition that the round has passed.
-        last = max([last for _, last in choice.spans])
+        last = max([file.max_time for file in choice.files])
         if choice.database in self._round:
             self._round[choice.database] = max(self._round[choice.database], last + 1)
         self._allow_larger_merges()
@@ -262,7 +262,7 @@ def next_split(
                 others = (each for each in islice(files, SURVEY_FILES - 1) if each.facts is None)
                 return Survey(path, (file, *others))
             if file.size <= most_bytes:
-                return Choice(path, (file,), ((file.min_time, file.max_time),), 1, is_split=True)
+                return Choice(path, (file,), is_split=True)
     return None
 
 

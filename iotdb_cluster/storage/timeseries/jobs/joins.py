@@ -5,7 +5,6 @@ small ones, and so does a large deletion. Once such partitions are complete, the
 """
 
 from collections import Counter
-from collections.abc import Sequence
 
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
@@ -39,8 +38,8 @@ def joined_around(files: FileSet, time: int) -> FileSet:
     least_gain = _LEAST_GAIN
     while True:
         longer = doubled(span)
-        more = [each for each in files.partitions_between(*longer) if each.first >= longer[0]]
-        if not _fits(more, files):
+        more = _fitting_partitions(files, longer)
+        if more is None:
             break
         if longer[1] >= files.max_time or _has_no_earlier(files, span):
             least_gain = _LEAST_EARLY_GAIN
@@ -58,16 +57,25 @@ def _has_no_earlier(files: FileSet, span: Span) -> bool:
     return span[1] == -1 and span[0] <= files.pages[0].first
 
 
-def _fits(partitions: Sequence[Partition], files: FileSet) -> bool:
+def _fitting_partitions(files: FileSet, span: Span) -> list[Partition] | None:
+    """The partitions that begin in a span, or None if they are too much for one partition.
+
+    This runs in a turn, and the span around a stray timestamp may have all history. So it stops at the first excess.
+    """
     settings = files.settings
+    partitions: list[Partition] = []
     cells: Counter[int] = Counter()
     sizes: Counter[int] = Counter()
-    for file in (file for partition in partitions for file in partition.files):
-        load = load_of(file)
-        cells[load.kind] += load.cells
-        sizes[load.kind] += file.size
-    return (
-        max(cells.values()) <= min(settings.partition_cells, settings.compacted_max_cells)
-        and cells.total() <= KINDS_MAX * settings.partition_cells
-        and max(sizes.values()) <= _LARGE_FLUSHES * settings.large_flush_bytes
-    )
+    for partition in (each for each in files.partitions_between(*span) if each.first >= span[0]):
+        partitions.append(partition)
+        for file in partition.files:
+            load = load_of(file)
+            cells[load.kind] += load.cells
+            sizes[load.kind] += file.size
+        if (
+            max(cells.values()) > min(settings.partition_cells, settings.compacted_max_cells)
+            or cells.total() > KINDS_MAX * settings.partition_cells
+            or max(sizes.values()) > _LARGE_FLUSHES * settings.large_flush_bytes
+        ):
+            return None
+    return partitions

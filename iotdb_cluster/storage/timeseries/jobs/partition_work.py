@@ -8,7 +8,7 @@ only files that share no device with its own. A file that is split or written ag
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import groupby, takewhile
+from itertools import groupby, islice, takewhile
 from math import inf
 
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy, IndexOf, span_of
@@ -25,6 +25,8 @@ _OLDER_FLUSH_FACTOR = 1.5
 _REGION_BUCKETS = 8
 _REGION_SHARE = 1 / 16
 """Files count as a region of their own if they have so many buckets, and this share of a full partition's cells."""
+_COUNTED_BORDERS = 2
+"""More borders change no choice, and a file may cross those of all history."""
 _EXPIRED_WEIGHT = 1 / 3
 """Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
 
@@ -34,17 +36,24 @@ The next such deletion will remove more of the same file. It is written again on
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The files of a database to be rewritten, oldest first, and the spans of the partitions that they cover."""
+    """The files of a database to be rewritten, oldest first."""
 
     database: str
     files: tuple[DataFile, ...]
-    spans: tuple[Span, ...]
-    flushes: int
+    flushes: int = 1
     """The number of versions among the files."""
+    partitioned_by: FileSet | None = None
+    """The new files end at the borders of this set. With None, they keep the times of the old ones."""
     is_split: bool = False
     """True if a move waits for it."""
     is_fold: bool = False
     """True if it is for late or deleted points (`folds.py`)."""
+
+    @property
+    def spans(self) -> tuple[Span, ...]:
+        """The times of the new files. A file may cross all borders of the history, so no turn asks for them."""
+        span = span_of(self.files)
+        return (span,) if self.partitioned_by is None else tuple(self.partitioned_by.spans_over(*span))
 
 
 @dataclass(slots=True)
@@ -53,7 +62,7 @@ class _Flush:
 
     files: list[DataFile] = field(default_factory=list)
     borders: int = 0
-    """The most borders that one of the files crosses."""
+    """The most borders that one of the files crosses, up to `_COUNTED_BORDERS`."""
     size: int = 0
     cells: int = 0
     rows: int = 0
@@ -112,13 +121,16 @@ class PartitionWork:
         return [self._flushes_of(files) for files in families if files]
 
     def _flushes_of(self, files: Sequence[DataFile]) -> list[_Flush]:
-        first, last = self.partition.span
         flushes: dict[int, _Flush] = {}
         for file in reversed(files):
-            is_inside = first <= file.min_time and file.max_time <= last
-            borders = 0 if is_inside else len(self._all_files.spans_over(file.min_time, file.max_time)) - 1
-            flushes.setdefault(file.version, _Flush()).add(file, borders)
+            flushes.setdefault(file.version, _Flush()).add(file, self._borders_of(file))
         return list(flushes.values())
+
+    def _borders_of(self, file: DataFile) -> int:
+        if self.partition.first <= file.min_time and file.max_time <= self.partition.last:
+            return 0
+        spans = self._all_files.spans_over(file.min_time, file.max_time)
+        return len(list(islice(spans, 1 + _COUNTED_BORDERS))) - 1
 
     def _mergeable(self) -> Iterator[list[_Flush]]:
         """Neighbouring flushes of which no file crosses a border."""
@@ -179,7 +191,7 @@ class PartitionWork:
 
     def _choice(self, flushes: Sequence[_Flush]) -> Choice:
         files = tuple([each for flush in flushes for each in flush.files][::-1])
-        return Choice(self.database, files, tuple(self._all_files.spans_over(*span_of(files))), len(flushes))
+        return Choice(self.database, files, len(flushes), self._all_files)
 
 
 def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[DataFile]]:

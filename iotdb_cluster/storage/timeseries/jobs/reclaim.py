@@ -38,7 +38,7 @@ class Reclaimer:
         file = max(islice(ready, _COMPARED_FILES_MAX), key=lambda file: file.deleted_share, default=None)
         if file is None:
             return None
-        return Choice(file.database, (file,), ((file.min_time, file.max_time),), 1)
+        return Choice(file.database, (file,))
 
     def note_stopped(self, choice: Choice) -> None:
         """The new file did not fit. The estimate counts values, but the deleted ones may have taken few bytes.
@@ -52,7 +52,7 @@ class Reclaimer:
     def waiting(self, files: Iterable[DataFile], reclaim: Reclaim) -> Iterator[WaitingSpace]:
         """For any thread."""
         for file in files:
-            if size := deleted_bytes(file):
+            if size := file.deleted_bytes:
                 wait = self._wait_of(file, reclaim)
                 missing = self._needed_bytes(file) - reclaim.most_bytes if wait is Wait.ROOM else 0
                 yield WaitingSpace(wait, size, missing)
@@ -63,8 +63,4 @@ class Reclaimer:
         return Wait.TURN if self._needed_bytes(file) <= reclaim.most_bytes else Wait.ROOM
 
     def _needed_bytes(self, file: DataFile) -> int:
-        return self._underestimated.get(file.directory_path, file.size - deleted_bytes(file))
-
-
-def deleted_bytes(file: DataFile) -> int:
-    return round(file.size * file.deleted_share)
+        return self._underestimated.get(file.directory_path, file.size - file.deleted_bytes)

@@ -63,6 +63,11 @@ class Page:
         return max([file.deleted_share for file in self.files])
 
     @cached_property
+    def least_left_bytes(self) -> int:
+        """The least size that one of its files with deleted rows would have without them."""
+        return min([file.size - file.deleted_bytes for file in self.files if file.deleted_share], default=0)
+
+    @cached_property
     def bytes_by_shares(self) -> Mapping[BucketShares | None, int]:
         """The size of the files that are divided alike among the buckets. None stands for files without facts."""
         sizes: Counter[BucketShares | None] = Counter()
@@ -232,15 +237,13 @@ class FileSet:
             return [span]
         return divided(span, [*map(load_of, partition.files), *loads], [], self.settings)
 
-    def spans_over(self, first: int, last: int) -> list[Span]:
+    def spans_over(self, first: int, last: int) -> Iterator[Span]:
         """The present and the future partitions that have the times from `first` to `last`."""
-        spans: list[Span] = []
         time = first
         while time <= last:
             span = self.span_at(time)
-            spans += [possible_times(each) for each in self.spans_for(span) if each[0] <= last and first <= each[1]]
+            yield from [possible_times(each) for each in self.spans_for(span) if each[0] <= last and first <= each[1]]
             time = span[1] + 1
-        return spans
 
     def _page_at(self, time: int) -> int:
         """The position of the page to which a partition that begins at this time belongs."""

@@ -77,6 +77,10 @@ class DataFile:
         return min(1, self.facts.deleted.rows / self.rows)
 
     @property
+    def deleted_bytes(self) -> int:
+        return round(self.size * self.deleted_share)
+
+    @property
     def directory_path(self) -> str:
         """Path inside the group's directory."""
         return f"{self.database}/{self.name}"
