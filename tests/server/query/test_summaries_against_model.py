@@ -6,11 +6,13 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
 from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.storage.timeseries.read import page_extent
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.storage.timeseries.read.summary_reader import VisibleSummary
+from iotdb_cluster.storage.timeseries.summaries import planning
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.paths import split_series
@@ -18,7 +20,8 @@ from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.server.query.test_scan_clauses import EVER, QueriedWorld, answer_of, rows_of
-from tests.storage.timeseries import world
+from tests.storage.timeseries import test_bucket_moves, world
+from tests.storage.timeseries.aggregates import PLAIN, aggregated
 from tests.storage.timeseries.scan_oracle import OF_ROWS, OPERATORS, check_answer
 from tests.storage.timeseries.test_device_scan import ScannedWorld
 from tests.storage.timeseries.timeseries_model import comparable, read_all, tablet
@@ -108,9 +111,17 @@ class SummarizedWorld(ScannedWorld):
         return DeviceScan(devices, None, *times, RowChoice.ALL, readable=readable, aggregation=aggregation)
 
 
+@pytest.fixture
+def answers(monkeypatch):
+    """It gets an item whenever a summary answers."""
+    runs, found = VisibleSummary.runs, []
+    monkeypatch.setattr(VisibleSummary, "runs", lambda *some, **more: found.append(1) or runs(*some, **more))
+    return found
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 60))])
-def test_reads_with_summaries_agree_with_the_model(seed, monkeypatch):
+def test_reads_with_summaries_agree_with_the_model(seed, monkeypatch, answers):
     settings = replace(
         world.SETTINGS,
         partition_cells=4,
@@ -124,10 +135,47 @@ def test_reads_with_summaries_agree_with_the_model(seed, monkeypatch):
     monkeypatch.setattr(world, "WEIGHTS", world.WEIGHTS | STEPS)
     if seed % 2:
         monkeypatch.setattr(page_extent, "INDEXES_MAX_BYTES", 1)
-    runs, answers = VisibleSummary.runs, []
-    monkeypatch.setattr(VisibleSummary, "runs", lambda *some, **more: answers.append(1) or runs(*some, **more))
     summarized = SummarizedWorld(Random(seed))
     for _ in range(3):
         summarized.check()
     summarized.run(steps=30)
+    assert answers, "no summary has answered"
+
+
+class SummarizedMoves(test_bucket_moves.World):
+    def check(self, group, replica):
+        """First with the summaries that earlier checks have left, then with current ones."""
+        super().check(group, replica)
+        self.check_aggregates(group, replica)
+        while write_next_summary(replica.store):
+            pass
+        self.check_aggregates(group, replica)
+
+    def check_aggregates(self, group, replica):
+        types = {path: data_type for path, (data_type, _) in group.series.items()}
+        functions = {Function.COUNT, Function.SUM, Function.MAX_VALUE, Function.MIN_TIME}
+        expected = {
+            (path, function): [PLAIN[function](sorted(points.items()))] if points else []
+            for path, (_, points) in group.series.items()
+            for function in functions
+        }
+        assert not types or expected == aggregated(replica.store, types, functions)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(12))
+def test_summaries_agree_with_the_model_while_buckets_move(seed, monkeypatch, answers):
+    settings = replace(
+        test_bucket_moves.SETTINGS,
+        partition_cells=8,
+        hours_per_day=86_400_000 // 2,
+        stretch_files=1,
+        summary_files=1 + seed % 2,
+        summary_hour_points=1,
+    )
+    monkeypatch.setattr(test_bucket_moves, "SETTINGS", settings)
+    # Summaries do not wait for compaction here, so they also describe the rows that a release has hidden.
+    monkeypatch.setattr(planning, "_UNSETTLED", ())
+    SummarizedMoves(Random(seed)).run(steps=150)
     assert answers, "no summary has answered"
