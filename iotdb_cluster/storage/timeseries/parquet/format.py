@@ -34,7 +34,7 @@ from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES
-from iotdb_cluster.types.buckets import BUCKETS, Buckets
+from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
@@ -189,15 +189,6 @@ class FileIndex:
     def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
         """The index of a scaled file with these digits."""
         return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
-
-    @property
-    def buckets(self) -> list[int]:
-        """The buckets that have rows here."""
-        found: list[int] = np.flatnonzero(self.bucket_rows[:]).tolist()
-        return found
-
-    def lies_in(self, buckets: Buckets | None) -> bool:
-        return buckets is None or buckets.issuperset(self.buckets)
 
     def extent_of(self, row_group: int) -> tuple[int, int, int]:
         """How many parts a row group has, and their first and last time."""
