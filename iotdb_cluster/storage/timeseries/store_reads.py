@@ -54,7 +54,7 @@ Found = TypeVar("Found")
 
 
 class StoreReads:
-    """The reading half of `GroupStore`."""
+    """The part of `GroupStore` that answers reads."""
 
     def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
         self._access = access

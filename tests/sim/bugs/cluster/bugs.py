@@ -31,6 +31,7 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -215,7 +216,7 @@ def read_before_the_index_is_applied(original: Any) -> Any:
 # ---- files ----
 
 
-@bug(GroupStore, "begin_flush", budget=40)
+@bug(StoreJobs, "begin_flush", budget=40)
 def flush_claims_more_than_it_covers(original: Any) -> Any:
     """The files say that they hold what was applied while they were written."""
 
@@ -294,7 +295,7 @@ SNAPSHOT_BUG = _snapshot_forgets_the_deletions()
 """To be found by a scene. Seeds have so few points that later writes and compactions nearly always hide it."""
 
 
-@bug(GroupStore, "_keep_needed_deletions", budget=40)
+@bug(StoreJobs, "_keep_needed_deletions", budget=40)
 def deletions_during_a_flush_are_lost(original: Any) -> Any:
     """What was deleted while a flush was under way is there again when it is over."""
 

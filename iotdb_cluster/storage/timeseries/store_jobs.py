@@ -1,0 +1,318 @@
+"""Begins the background jobs of a store, and gives their results effect. The work itself is in `jobs/`."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from math import inf
+
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED
+from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
+from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
+from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job
+from iotdb_cluster.storage.timeseries.jobs.install import InstallJob, InstallTask
+from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
+from iotdb_cluster.storage.timeseries.jobs.snapshots import (
+    StoreSnapshot,
+)
+from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, SurveyTask
+from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.read.database import Database
+from iotdb_cluster.storage.timeseries.schema.file import (
+    Change,
+    frozen_schema,
+)
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.store_files import StoreFiles, Submit
+from iotdb_cluster.storage.timeseries.store_history import recent_deletions
+from iotdb_cluster.types.disk import Disk, WaitingSpace
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import EntryId
+
+_DELETES_IN_MEMORY = 256
+"""The store asks for a flush after this many deletes."""
+
+_SURVEY_ROOM_BYTES = 16 * MIB
+"""With less room, a survey leaves its facts to the catalog of the next job."""
+
+
+class StoreJobs(StoreFiles):
+    """The part of `GroupStore` that runs flushes, compactions, surveys and installs, one at a time.
+
+    Only the runtime's thread begins and finishes a job. Until a job is finished, readers see the state before it.
+    """
+
+    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog) -> None:
+        super().__init__(disk, directory, settings, submit, catalog)
+        self.memtable_limit_bytes = settings.memtable_limit_bytes
+        """May be changed at any time."""
+        self._widened = NONE_WIDENED
+        """The widened series according to the manifest."""
+        self._applied = catalog.root.covered
+        self._job: Job | None = None
+        self._is_flush_requested = False
+        self._chooser = Chooser(settings, self._access.cached_index)
+        self._compaction_room = inf
+
+    @property
+    def is_busy(self) -> bool:
+        return self._job is not None
+
+    def _end_job(self) -> None:
+        self._job = None
+
+    def _check_idle(self) -> None:
+        if self._job is not None:
+            raise Busy("a flush or compaction of this group is running")
+
+    def _keep_needed_deletions(self, manifest: Manifest) -> None:
+        """Forget the deletions that the manifest no longer needs. Newer ones stay."""
+        later = [d for d in self._state.deletions.all() if d.number >= manifest.next_deletion]
+        self._state.deletions = DeletionList((*manifest.deletions, *later))
+
+    # -- flushes
+
+    def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
+        """True if no job runs, and memory is full, a flush was requested, or it would free more than `worth_bytes`.
+
+        Requests and free disk space count only with `has_time`. A damaged catalog is always worth a flush.
+        """
+        state = self._state
+        # Each delete ends a block in memory, and is compared with all blocks before it.
+        full = state.active_bytes > self.memtable_limit_bytes or state.deletes >= _DELETES_IN_MEMORY
+        if not supports(self._place.settings.format, Feature.SPARSE_FILES):
+            # Without sparse files, a flush pays for each empty cell.
+            empty_cells = sum([database.active.empty_cells for database in state.databases.values()])
+            full |= 8 * empty_cells > self.memtable_limit_bytes
+        is_worth = worth_bytes is not None and (self.space.is_worth_flush(worth_bytes) or bool(self.catalog.damage))
+        return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
+
+    def begin_flush(self, covered: EntryId, context: bytes) -> FlushJob:
+        """Begin to write everything applied so far to files. New points go to new memory tables.
+
+        `covered` is the last applied entry, and `context` is saved with it. Raise `Busy` if another job runs.
+        """
+        self._check_idle()
+        assert covered.index >= self._applied.index, f"{covered} is before {self._applied}, which was applied"
+        state = self._state
+        base = self._manifest
+        with state.lock:
+            for database in state.databases.values():
+                database.frozen, database.active = database.active, MemoryTable()
+            state.frozen_bytes, state.active_bytes = state.active_bytes, 0
+            state.deletes = state.removable_bytes = 0
+            state.has_dropped_files = False
+        self._is_flush_requested = False
+        self._chooser.note_flush(base.next_version, self.space.file_bytes)
+        owners = {path: state.databases[path] for path in sorted(state.databases)}
+        databases = tuple(
+            DatabaseToFlush(it.path, it.files, it.frozen, it.take_deleted_spans()) for it in owners.values()
+        )
+        schema_changes: Iterable[Change] = state.journal.take()
+        page_files = self._catalog.page_files
+        if repaired := self.catalog.damage:
+            page_files = {}
+            base = replace(base, schema=None)
+            schema_changes = frozen_schema(state.schema)
+        task = FlushTask(
+            base=replace(
+                base,
+                covered=covered,
+                context=context,
+                databases=tuple(database.bare_content() for database in owners.values()),
+                deletions=state.deletions.all(),
+                recent_deletions=recent_deletions(base, state.deletions.all()),
+                next_version=base.next_version + 1,
+                next_deletion=state.next_deletion,
+                next_created=state.schema.next_created,
+                ended_moves=self._moves.ended,
+                format=self._place.settings.format,
+            ),
+            page_files=page_files,
+            databases=databases,
+            schema_changes=schema_changes,
+            repaired=repaired,
+            version=base.next_version,
+            widened=state.schema.widened,
+        )
+        job = FlushJob(self._place, task, self._access, lambda: self._finish_flush(task, owners), self._end_job)
+        self._job = job
+        return job
+
+    def _finish_flush(self, task: FlushTask, owners: Mapping[str, Database]) -> None:
+        assert task.catalog is not None
+        state = self._state
+        with state.lock:
+            for flushed in task.databases:
+                owners[flushed.path].replace_files(flushed.files, task.catalog.file_sets[flushed.path])
+                owners[flushed.path].frozen = MemoryTable()
+            state.frozen_bytes = 0
+            self._keep_needed_deletions(task.catalog.root)
+        self._adopt(task.catalog)
+        self._widened = task.widened
+        self.catalog.note_rewritten(task.repaired)
+        self._submit(task.forget_memory)
+
+    # -- compaction
+
+    def begin_sweep(self) -> None:
+        """Let the next folds take all late and deleted points, however few they are."""
+        self._chooser.begin_sweep(self.space.file_bytes)
+
+    def begin_compaction(
+        self,
+        most_bytes: float = inf,
+        should_stop: Callable[[], bool] = lambda: False,
+        *,
+        may_fold: bool = False,
+        only_splits: bool = False,
+    ) -> Job | None:
+        """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
+
+        The job may be a survey that the choice needs first. So call this again after each job.
+
+        Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
+        job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
+        four times. Raise `Busy` if another job runs.
+        """
+        self._check_idle()
+        self._compaction_room = most_bytes
+        usable, splits = self._usable_databases(), self._place.splits
+        if only_splits:
+            choice = next_split(usable, splits, most_bytes)
+        else:
+            choice = self._chooser.choose(usable, self._place.settings, most_bytes, splits, may_fold=may_fold)
+        if isinstance(choice, Survey):
+            return self._begin_survey(choice, has_room=most_bytes >= _SURVEY_ROOM_BYTES)
+        return None if choice is None else self._begin_chosen(choice, lambda next_bytes: should_stop())
+
+    def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> Job | None:
+        """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`.
+
+        The job stops without an effect before a write that is larger than `room_bytes`.
+        """
+        self._check_idle()
+        choice = self.space.choose_reclaim(self._usable_databases(), reclaim)
+        if choice is None:
+            return None
+        if isinstance(choice, Survey):
+            return self._begin_survey(choice, has_room=False)
+
+        def should_stop(next_bytes: int) -> bool:
+            if is_stopped := next_bytes > room_bytes():
+                self.space.reclaimer.note_stopped(choice)
+            return is_stopped
+
+        return self._begin_chosen(choice, should_stop)
+
+    def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
+        """The space that deleted points still take, and why. For any thread."""
+        with self._state.lock:
+            databases = list(self._state.databases.values())
+        return self.space.waiting(self._without_damage(databases), reclaim)
+
+    def _usable_databases(self) -> list[Usable]:
+        """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
+        unnamed = self._moves.unnamed_databases
+        databases = self._state.databases
+        return self._without_damage([databases[path] for path in sorted(databases) if path not in unnamed])
+
+    def _without_damage(self, databases: Iterable[Database]) -> list[Usable]:
+        """Only the files that are newer than all damaged ones of their database may be compacted."""
+        least_versions: dict[str, float] = {}
+        for file in filter(None, map(self._files.get, list(self._place.health.damaged))):
+            least_versions[file.database] = max(file.version + 1, least_versions.get(file.database, -inf))
+        return [Usable(database, least_versions.get(database.path, -inf)) for database in databases]
+
+    def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
+        owner = self._state.databases[survey.database]
+        before = owner.files
+        may_save = has_room and supports(self._place.settings.format, Feature.STORED_PARTITIONS)
+        task = SurveyTask(self._catalog, survey, before, may_save)
+
+        def finish() -> None:
+            self._chooser.note_surveyed(task.indexes)
+            catalog = task.catalog or task.base.with_files(survey.database, task.files)
+            with self._state.lock:
+                owner.replace_files(before, task.files)
+                self._keep_needed_deletions(catalog.root)
+            self._adopt(catalog)
+
+        job = SurveyJob(self._place, task, self._access.index_of, finish, self._end_job)
+        self._job = job
+        return job
+
+    def _begin_chosen(self, choice: Choice, should_stop: Callable[[int], bool]) -> CompactionJob:
+        state = self._state
+        owner = state.databases[choice.database]
+        task = CompactionTask(self._catalog, owner.files, choice, self._widened)
+        stop_at_memory_bytes = (4 if choice.is_split else 2) * self.memtable_limit_bytes
+        job = CompactionJob(
+            self._place,
+            task,
+            self._access,
+            on_finish=lambda: self._finish_compaction(task, owner),
+            on_end=self._end_job,
+            should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
+        )
+        self._job = job
+        return job
+
+    def _finish_compaction(self, task: CompactionTask, owner: Database) -> None:
+        if task.catalog is None:
+            is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
+            self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
+            return
+        self._chooser.note_done(task.choice, task.written)
+        with self._state.lock:
+            owner.replace_files(task.files, task.catalog.file_sets[owner.path])
+            self._keep_needed_deletions(task.catalog.root)
+        self._adopt(task.catalog)
+
+    # -- installs
+
+    def stage_directory(self, name: str) -> str:
+        """The directory for the files of a received snapshot. They may arrive over several starts."""
+        return f"{self._place.directory}/{STAGED_DIRECTORY}/{name}"
+
+    def staged(self) -> list[str]:
+        """The names of all stage directories, including those from earlier starts."""
+        return self._place.disk.list_directory(f"{self._place.directory}/{STAGED_DIRECTORY}")
+
+    def discard_staged(self, name: str) -> None:
+        self._place.disk.remove_directory(self.stage_directory(name))
+
+    def begin_install(self, received: Manifest, staged: Mapping[str, str]) -> InstallJob:
+        """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of files to their paths.
+
+        The other files of the snapshot are files of this store, which it keeps. Until the job is finished, the store
+        does not change and nothing may be applied. A damaged or missing file raises `MalformedInput` from `run` and
+        `finish`, and the store stays as it is.
+        """
+        self._check_idle()
+        task = InstallTask(received, staged, self._catalog, self._state.next_deletion, self._moves.ended)
+        job = InstallJob(self._place, task, self._access, lambda: self._finish_install(task), self._end_job)
+        self._job = job
+        return job
+
+    def install(self, snapshot: StoreSnapshot | Manifest, staged: Mapping[str, str]) -> None:
+        """Install a snapshot and wait for it: `begin_install`, `run` and `finish` in one call."""
+        job = self.begin_install(snapshot.manifest if isinstance(snapshot, StoreSnapshot) else snapshot, staged)
+        try:
+            job.run()
+        finally:
+            job.finish()
+
+    def _finish_install(self, task: InstallTask) -> None:
+        assert task.catalog is not None and task.schema is not None
+        self._state.restore(task.catalog, task.schema)
+        self._applied = task.catalog.root.covered
+        self._widened = task.schema.widened
+        self._adopt(task.catalog)
+        # The next flush removes the files of a move that ended during the install.
+        self._is_flush_requested = bool(self._moves.ended)
