@@ -70,17 +70,16 @@ class Plant:
 
     def values(self, device: int) -> Values:
         """One period of a device, by field and row, with two decimals."""
-        rows = self.period_ms // self.step_ms
-        hundredths = 100 * (device * self.fields + np.arange(self.fields))[:, None]
-        if self.is_noisy:
-            steps = np.random.default_rng(device).normal(0, 50, (self.fields, rows)).round()
-            return (hundredths + steps.cumsum(axis=1)) / 100
-        return (hundredths + np.arange(rows)) / 100
+        return self.values_between(device, 0, self.period_ms)
 
     def values_between(self, device: int, begin_ms: int, end_ms: int) -> Values:
         """The rows of a device from `begin_ms` up to `end_ms`, by field and row."""
         rows = np.arange(begin_ms, end_ms, self.step_ms) % self.period_ms // self.step_ms
-        return self.values(device).take(rows, axis=1)
+        hundredths = 100 * (device * self.fields + np.arange(self.fields))[:, None]
+        if not self.is_noisy:
+            return (hundredths + rows) / 100
+        steps = np.random.default_rng(device).normal(0, 50, (self.fields, self.period_ms // self.step_ms)).round()
+        return (hundredths + steps.cumsum(axis=1).take(rows, axis=1)) / 100
 
     def table(self, devices: range, begin_ms: int, values: Values) -> pa.Table:
         """Rows for `Session.insert_table`. `values` are by device, field and row."""
