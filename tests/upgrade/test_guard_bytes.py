@@ -69,9 +69,9 @@ def test_named_deletes():
 def test_incomplete_ranges():
     times = "0b0001 00000004 726f6f74 0a0002 0000000000000001 0a0003 0000000000000002"
     record = f"0b0001 00000001 64 0b0002 00000001 ff 020003 01 0f0004 0c 00000001 {times} 020004 01 00"
-    record += f" 0f0005 0c 00000001 {times} 00 00"
+    record += f" 0f0005 0c 00000001 {times} 020005 01 00 00"
     plain = SeriesTimes("root", 1, 2)
-    expected = IncompleteRecord("d", b"\xff", True, (replace(plain, is_cut=True),), (plain,))
+    expected = IncompleteRecord("d", b"\xff", True, (replace(plain, is_cut=True),), (replace(plain, is_deleted=True),))
     assert (expected,) == with_section(
         MetaState(), "incomplete ranges", f"00000001 {record}"
     ).continuous_queries.incomplete

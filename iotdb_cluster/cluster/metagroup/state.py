@@ -436,8 +436,8 @@ class MetaState:
         pipes = self.pipes
         for record in change.added:
             if not queries.has_record(record.database, record.id):
-                queries = queries.with_incomplete(record)
                 pipes = pipes.with_incomplete(record)
+            queries = queries.with_merged(record)
         if change.refilled:
             queries = queries.after_refill(change)
         return replace(self, continuous_queries=queries, pipes=pipes)

@@ -267,6 +267,19 @@ def test_a_running_query_leaves_a_cut_window_to_its_merged_result(server, dest, 
     assert [(0, 8), (start, 3), (start + HOUR, 4)] == server.sql(SUMS)
 
 
+def test_a_merge_that_undoes_a_delete_leaves_the_cut_window_to_its_merged_result_again(server, dest, merge):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        server.sql("INSERT INTO root.raw.d(time, v) VALUES (0, 8)")
+        merge()
+        server.sql(SUM_QUERY, f"DELETE FROM root.raw.d.v WHERE time >= {start}")
+        wait_for(lambda: [(0, 8)] == server.sql(SUMS), "the DELETE has reached the result")
+        merge()
+        server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start + HOUR - 1}, 2), ({start + HOUR}, 4)")
+        wait_for(lambda: (start + HOUR, 4) in server.sql(SUMS), "the query has run")
+    assert [(0, 8), (start, 3), (start + HOUR, 4)] == server.sql(SUMS)
+
+
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
     recent = (time.time_ns() // 10**6 // HOUR - 3) * HOUR
     sums, results = "SELECT v FROM root.sums.d", [(0, 3), (recent, 4)]

@@ -198,23 +198,37 @@ class ContinuousQueries:
                 upkeep = upkeep._replace(late=upkeep.late.with_changes(written))
             changed.append(query._replace(backlog=query.backlog.with_changes(spans), upkeep=upkeep))
         deleted = [
-            SeriesTimes(span.pattern.path, span.first, span.last)
+            SeriesTimes(span.pattern.path, span.first, span.last, is_deleted=True)
             for span in step.spans
             if span.kind is SpanKind.EXACT_DELETE
         ]
         return self._with(changed)._with_mended(step.database, deleted, lambda record: True)
 
     def with_incomplete(self, record: IncompleteRecord) -> "ContinuousQueries":
-        """Freeze the results of some ranges. That also holds for reopened ones, whose points may be gone now."""
+        """Freeze the results of some ranges, unless the record is known."""
         if self.has_record(record.database, record.id):
             return self
+        return replace(self._without_reopened(record), incomplete=with_record(self.incomplete, record))
+
+    def with_merged(self, saved: IncompleteRecord) -> "ContinuousQueries":
+        """As `with_incomplete`, for a record of a backup. Its merge may undo a DELETE that had mended the record."""
+        if not self.has_record(saved.database, saved.id):
+            return self.with_incomplete(saved)
+        records = tuple(
+            record.after_merge_of(saved) if (record.database, record.id) == (saved.database, saved.id) else record
+            for record in self.incomplete
+        )
+        return self if records == self.incomplete else replace(self._without_reopened(saved), incomplete=records)
+
+    def _without_reopened(self, record: IncompleteRecord) -> "ContinuousQueries":
+        """Reopened results within a record are frozen, too, because their points may be gone now."""
         changed: list[ContinuousQuery] = []
         for query in self.readers_of(record.database):
             reached = [query.affected_by(one.span, is_source=True) for one in record.ranges]
             # A reopened range has whole windows, and the entry knows no schedule. So none is cut in two.
             reopened = tuple(one for one in query.upkeep.reopened if not within(reached, Span(one.first, one.last)))
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
-        return replace(self._with(changed), incomplete=with_record(self.incomplete, record))
+        return self._with(changed)
 
     def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
         """Compute the refilled times again. The runs list those losses again that are still true."""

@@ -30,6 +30,8 @@ class SeriesTimes:
     last: Annotated[int, 3]
     is_cut: Annotated[bool, 4] = False
     """True if a merge brings the points after `last`. The window around that time then has only a part of them."""
+    is_deleted: Annotated[bool, 5] = False
+    """True if a DELETE has mended this range, and false if a merge has refilled it."""
 
     @property
     def span(self) -> Span:
@@ -82,6 +84,16 @@ class IncompleteRecord:
     def after_mending(self, mended: Sequence[SeriesTimes]) -> "IncompleteRecord":
         new = [one for one in mended if one not in self.mended and any(map(one.overlaps, self.ranges))]
         return replace(self, mended=(*self.mended, *new)[-MENDED_MAX:]) if new else self
+
+    def after_merge_of(self, saved: "IncompleteRecord") -> "IncompleteRecord":
+        """A backup that has this record, too, brings back the results of the ranges that were deleted since.
+
+        It brings only a part of their points, so these ranges are incomplete again. An earlier refill of them no
+        longer counts, because the DELETE has removed its points.
+        """
+        undone = [one for one in self.mended if one.is_deleted and one not in saved.mended]
+        mended = [one for one in self.mended if one in saved.mended or not any(map(one.overlaps, undone))]
+        return replace(self, mended=tuple(mended))
 
 
 @dataclass(frozen=True)
