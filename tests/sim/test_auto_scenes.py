@@ -185,6 +185,17 @@ def test_nodes_that_know_their_cluster_begin_no_new_one_and_still_replace_a_lost
     assert cluster_id == scene.nodes[0].node.report().cluster_id
 
 
+def test_a_node_does_not_start_on_the_directory_of_another_cluster():
+    scene = AutoScene(1, replica_num=1).boot()
+    (node,) = scene.nodes
+    node.crash(power_loss=False)
+    node.settings = replace(node.settings, cluster_id=bytes(16).hex())
+    node.may_be_refused = True
+    node.start()
+    scene.run_ms(1_000)
+    assert "correct cluster_id" in (node.refusal or "")
+
+
 def test_a_successor_that_restarts_goes_on_with_the_removal():
     scene = AutoScene().filled()
     node = scene.nodes[0]

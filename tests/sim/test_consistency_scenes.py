@@ -68,6 +68,7 @@ def test_after_a_start_a_weak_read_needs_a_leader():
     [
         ("DELETE TIMESERIES root.raw.d.**", "d.motor", 0),
         ("DELETE FROM root.raw.**.s", "d.motor", 0),
+        ("DELETE FROM root.raw.**.motor.s", "d.motor", 0),
         ("SELECT s INTO root.raw.copy(s) FROM root.raw.d", "copy", 11),
         ("EXPLAIN CHANGES SELECT s INTO root.raw.copy(s) FROM root.raw.d", None, 11),
     ],

@@ -1,12 +1,14 @@
 """At the limit of its smallest member, a group refuses new series. Nothing that is committed depends on the limit."""
 
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.types.formats import FORMAT_7, FORMAT_8
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
@@ -152,6 +154,28 @@ def test_if_expiry_cannot_wait_only_the_refused_device_loses_results():
     assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
     assert [("root.raw.new", scene.start + FINE_MS)] == [(loss.detail, loss.first) for loss in scene.queries.losses]
     scene.until(lambda: scene.problems() == ["query_results_lost"], 120_000)
+
+
+def test_a_refused_target_costs_the_other_targets_of_its_device_nothing():
+    """The limit reports one error for a row, so the run must not rely on its other values."""
+    scene = QueryScene(series_memory_limit_mb=1)
+    scene.sql("CREATE TIMESERIES root.raw.d.new DOUBLE")
+    scene.write("d", [scene.start])
+    scene.sql(FINE)
+    scene.come_to_rest()
+    fill(scene)
+    write = SelectInto.write
+
+    async def refuse_whole_rows(self, pieces, columns):
+        new = [piece for piece in pieces if piece.copy.measurement == "new" and piece.points]
+        refusals = await write(self, new or pieces, columns)
+        return [refused._replace(pieces=[piece for piece in pieces if piece.points]) for refused in refusals]
+
+    with patch.object(SelectInto, "write", refuse_whole_rows):
+        scene.sql(f"INSERT INTO root.raw.d(time, s, new) VALUES ({scene.start + FINE_MS}, 2, 3)")
+        scene.come_to_rest()
+    assert {scene.start: 1, scene.start + FINE_MS: 2} == scene.points("root.fine.d")
+    assert ["query_failing"] == scene.problems()
 
 
 def test_the_wait_ends_when_the_sources_of_the_refused_targets_are_deleted():

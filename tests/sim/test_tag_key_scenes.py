@@ -1,9 +1,14 @@
 """The tag keys of measurements count against the limit on series, and go with the last series that needs them."""
 
+from unittest.mock import patch
+
 import pytest
 
 from iotdb_cluster.errors import TooManySeries
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.types.formats import FORMAT_8
+from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
 
 pytestmark = pytest.mark.slow
@@ -49,10 +54,29 @@ def test_keys_stay_while_a_series_of_any_key_set_of_their_measurement_needs_them
         site.put(series, [1])
     claim(site, ["press", "pump", "unwritten"])
     for pattern in ("press.a.*", "press.**"):
-        site.sql(f"DELETE TIMESERIES {SOURCE}.{pattern}")
+        with patch.object(Databases, "free_tag_keys") as free:
+            site.sql(f"DELETE TIMESERIES {SOURCE}.{pattern}")
+        free.assert_not_called()  # Even for a moment, that would let another writer claim other keys.
         assert ["press", "pump", "unwritten"] == measurements(site)
     site.sql(f"DELETE TIMESERIES {SOURCE}.`press,zone`.**")
     assert ["pump", "unwritten"] == measurements(site)
+
+
+def test_keys_come_back_for_a_series_that_is_created_while_they_are_freed():
+    site = Site(SOURCE)
+    site.put("press.a.bar", [1])
+    claim(site, ["press"])
+    free = Databases.free_tag_keys
+
+    async def create_and_free(self, entries, deadline):
+        device = f"{SOURCE}.press.b"
+        insert = encode_plan(InsertPlan(1, device, ("bar",), ("1.5",)))
+        await site.nodes[0].node.parts().writes.execute(PlanKind.INSERT, device, insert, deadline)
+        await free(self, entries, deadline)
+
+    with patch.object(Databases, "free_tag_keys", create_and_free):
+        site.sql(f"DELETE TIMESERIES {SOURCE}.press.**")
+    assert ["press"] == measurements(site)
 
 
 def test_keys_stay_for_the_centre_of_a_pipe():
