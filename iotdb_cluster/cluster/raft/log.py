@@ -1,6 +1,6 @@
 """The in-memory log of one group: a snapshot point and the entries after it."""
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections.abc import Sequence
 
 from iotdb_cluster.errors import LogDiverged
@@ -113,10 +113,6 @@ class RaftLog:
     def bytes_behind(self, index: LogIndex) -> int:
         """Size of all entries after `index`."""
         return self._total_bytes[-1] - self._total_bytes[max(0, index - self.snapshot.index)]
-
-    def index_before(self, max_bytes: int) -> LogIndex:
-        """The least index with at most `max_bytes` of entries after it."""
-        return self.snapshot.index + bisect_left(self._total_bytes, self._total_bytes[-1] - max_bytes)
 
     def last_index_of_term_at_most(self, term: Term, bound: LogIndex) -> LogIndex:
         """The greatest index up to `bound` whose term is at most `term`, or the snapshot point's index."""

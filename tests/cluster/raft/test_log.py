@@ -66,7 +66,6 @@ def test_entries_are_taken_within_bytes_and_count_but_at_least_one() -> None:
     ]
     assert 900 == log.bytes_behind(0)
     assert 100 == log.bytes_behind(8)
-    assert [9, 9, 8, 8, 7, 0] == [log.index_before(size) for size in (0, 99, 100, 199, 200, 9_999)]
 
 
 terms = st.lists(st.integers(1, 4), min_size=1, max_size=30).map(sorted)
