@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
+from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, time_of
 from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.backup.missing_points import MissingPoints
 from iotdb_cluster.apps.backup.progress import Progress
@@ -118,7 +118,8 @@ class Merger:
                 self._merge(rows)
             self._progress.advance(len(saved))
         if not (self._options.is_dry_run or self._counts.unfit):
-            missing.record_refill(span)
+            saved_at_s = int(time_of(self._generation.name).timestamp())
+            missing.record_refill(span, saved_at_s * self._generation.state.precision.per_second)
         return self._counts
 
     def _renamed(self, path: str) -> str:

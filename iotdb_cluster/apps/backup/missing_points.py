@@ -59,13 +59,16 @@ class MissingPoints:
         if max(self._expired.values()) != LEAST_TIME:
             self._record_expiry()
 
-    def record_refill(self, span: tuple[int, int]) -> None:
-        """After all chosen points of these times were written. Only the times that the backup covers count."""
+    def record_refill(self, span: tuple[int, int], saved_at: int) -> None:
+        """After all chosen points of these times were written. Only the times that the backup covers count.
+
+        These end when the backup was made. A later point stems from a wrong clock, and proves nothing about others.
+        """
         files = [file for part in self._parts for file in files_within(part, span)]
         if not (files and self._has_ranges):
             return
         first = max(span[0], min(file.min_time for file in files), max(self._expired.values()) + 1)
-        last = min(span[1], max(file.max_time for file in files))
+        last = min(span[1], saved_at, max(file.max_time for file in files))
         patterns = self._chosen_patterns(self._live.types_below(self._live.path))
         refilled = tuple(SeriesTimes(pattern, first, last) for pattern in patterns if first <= last)
         if refilled:

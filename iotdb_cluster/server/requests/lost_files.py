@@ -1,17 +1,23 @@
-"""Asks the data groups of a database for their changes, and tells the meta group of the files that they have lost."""
+"""Asks the data groups of a database for their changes, and tells the meta group of these and of lost files."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import SourceDamaged, pipe_payload
-from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.pending import gather
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.fragments.service import Fragments
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.remote.calls import ChangesRequest
+from iotdb_cluster.server.requests.regions import RegionPlan
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.lost_files import DatabaseChanges
+from iotdb_cluster.types.plans import TakeChangesPlan
 
 
 async def changes_in_region(
@@ -42,3 +48,33 @@ async def record_lost_files(node: NodeParts, context: QueryContext, databases: S
                 await changes_in_region(node, context, state, database, region)
 
     await node.group_client.retry_while_moving(attempt, context.deadline)
+
+
+async def report_changes(
+    node: NodeParts, context: QueryContext, database: str, deadline: Deadline, *, starts_recording: bool
+) -> None:
+    """Report the changes of all data groups now, as their leaders do when a continuous query needs them.
+
+    Afterwards, the meta log has every recorded change that was acknowledged before this call.
+    """
+    state = node.cluster.ready_state()
+
+    async def report_in(group: GroupId, slots: tuple[Slot, ...]) -> None:
+        """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
+        for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
+            changes = await changes_in_region(node, context, state, database, (group, slots))
+            if changes is None:
+                return
+            backlog = changes.backlog
+            has_work = bool(backlog.taken or backlog.waiting) if backlog.round else starts_recording
+            if not has_work:
+                return
+            if backlog.taken:
+                report = continuous_query_plan(PointsChanged(database, backlog.taken))
+                await node.group_client.one(META_GROUP, report, deadline)
+            take = encode_plan(TakeChangesPlan(database, backlog.round))
+            own_slots = slots if state.slot_map.is_spread(database) else ()
+            plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
+            await node.group_client.one(group, plan.encode(), deadline)
+
+    await gather([report_in(group, slots) for group, slots in node.cluster.ready_table().regions_of(database)])

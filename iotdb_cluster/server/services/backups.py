@@ -6,6 +6,7 @@ The called node passes them on to the members of the data groups, so the command
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import cast
 
 from iotdb_cluster.clock import Deadline
@@ -40,7 +41,7 @@ from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
-from iotdb_cluster.server.requests.lost_files import record_lost_files
+from iotdb_cluster.server.requests.lost_files import record_lost_files, report_changes
 from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.server.requests.series_copies import create_copies, send_by_region
 from iotdb_cluster.server.requests.sessions import Session
@@ -178,6 +179,16 @@ class BackupService:
                 Permissions(self._node, session).require_current_password()
             await self._enter(step, limit, deadline)
 
+    async def _report_before(self, step: IncompleteRangesChanged, deadline: Deadline) -> None:
+        """A refill mends only the lost files that are recorded. An earlier DELETE must not mend a new range."""
+        database = step.change.database
+        context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
+        if step.change.refilled:
+            await record_lost_files(self._node, context, [database])
+        if step.change.added and database in self._node.cluster.ready_state().databases:
+            report = partial(report_changes, self._node, context, database, deadline, starts_recording=False)
+            await self._node.group_client.retry_while_moving(report, deadline)
+
     async def _enter(self, step: _Step, limit: int | None, deadline: Deadline) -> None:
         state = self._node.cluster.ready_state()
         if not supports(state.format, Feature.BACKUP_ENTRIES):
@@ -186,9 +197,7 @@ class BackupService:
             raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
         if isinstance(step, IncompleteRangesChanged):
             state.require(Feature.INCOMPLETE_RANGES)
-            if step.change.refilled:
-                context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
-                await record_lost_files(self._node, context, [step.change.database])
+            await self._report_before(step, deadline)
             await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
             return
         if isinstance(step, RulesAdded):

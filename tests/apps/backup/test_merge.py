@@ -280,6 +280,30 @@ def test_a_merge_that_undoes_a_delete_leaves_the_cut_window_to_its_merged_result
     assert [(0, 8), (start, 3), (start + HOUR, 4)] == server.sql(SUMS)
 
 
+def test_a_delete_before_a_merge_mends_none_of_its_ranges_however_late_it_is_reported(server, dest, merge):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        server.sql("INSERT INTO root.raw.d(time, v) VALUES (0, 8)", SUM_QUERY)
+        wait_for(lambda: [(0, 8)] == server.sql(SUMS), "the query has run")
+        server.sql("DROP CQ c", f"DELETE FROM root.raw.d.v WHERE time >= {start}")
+        merge()
+        server.sql(SUM_QUERY)
+        for value in (4, 5):
+            server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start + HOUR}, {value})")
+            wait_for(lambda value=value: (start + HOUR, value) in server.sql(SUMS), "the query has run")
+    assert [(0, 8), (start, 3), (start + HOUR, 5)] == server.sql(SUMS)
+
+
+def test_a_point_from_a_wrong_clock_refills_no_times_after_its_backup(server, dest, merge, monkeypatch):
+    tomorrow = time.time_ns() // 10**6 + 24 * HOUR
+    server.sql(f"INSERT INTO root.a.d(time, v) VALUES (1, 1), ({tomorrow + HOUR}, 1)")
+    server.run("backup", dest)
+    refilled = []
+    monkeypatch.setattr(LiveDatabase, "change_ranges", lambda self, change: refilled.extend(change.refilled))
+    merge()
+    assert [(True, False)] == [(one.first <= 1 <= one.last, one.last >= tomorrow) for one in refilled]
+
+
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
     recent = (time.time_ns() // 10**6 // HOUR - 3) * HOUR
     sums, results = "SELECT v FROM root.sums.d", [(0, 3), (recent, 4)]

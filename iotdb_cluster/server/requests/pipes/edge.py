@@ -2,25 +2,18 @@
 
 from functools import partial
 
-from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeOptions, PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
-from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathNotFound, ValueRefused
-from iotdb_cluster.pending import gather
-from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
-from iotdb_cluster.server.requests.lost_files import changes_in_region
+from iotdb_cluster.server.requests.lost_files import report_changes
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
-from iotdb_cluster.server.requests.regions import RegionPlan
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
-from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
-from iotdb_cluster.types.plans import TakeChangesPlan
 from iotdb_cluster.types.status.jobs import safe_text
 
 _SPANS_MAX = 4_096
@@ -111,29 +104,4 @@ def _bounded(step: PipeAdvanced) -> PipeAdvanced:
 
 
 async def _collect(call: PipeCall, database: str) -> None:
-    """Report the changes of all data groups now, as their leaders do when a continuous query needs them.
-
-    Afterwards, the meta log has every change that was acknowledged before this call.
-    """
-    state = call.node.cluster.ready_state()
-    regions = call.node.cluster.ready_table().regions_of(database)
-    await gather([_collect_in(call, state, database, group, slots) for group, slots in regions])
-
-
-async def _collect_in(call: PipeCall, state: MetaState, database: str, group: GroupId, slots: tuple[Slot, ...]) -> None:
-    """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
-    client = call.node.group_client
-    deadline = call.deadline
-    for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
-        changes = await changes_in_region(call.node, call.catalog.finder.context, state, database, (group, slots))
-        if changes is None:
-            return
-        backlog = changes.backlog
-        if backlog.round and not backlog.taken and not backlog.waiting:
-            return
-        if backlog.taken:
-            await client.one(META_GROUP, continuous_query_plan(PointsChanged(database, backlog.taken)), deadline)
-        take = encode_plan(TakeChangesPlan(database, backlog.round))
-        own_slots = slots if state.slot_map.is_spread(database) else ()
-        plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
-        await client.one(group, plan.encode(), deadline)
+    await report_changes(call.node, call.catalog.finder.context, database, call.deadline, starts_recording=True)
