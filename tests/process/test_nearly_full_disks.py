@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
 
 DATABASE = "root.plant"
 DAY_MS = 86_400_000
-DEVICES = [f"d{number}" for number in range(24)]
+DEVICES = [f"d{number:02}" for number in range(24)]
 FIELDS = [f"s{number}" for number in range(10)]
 ROWS_A_DAY = 1_500
 """A day has 2.9 MB, and a partition of its own. So the disks stand for some of 20 GB with the usual partitions."""
@@ -101,15 +101,11 @@ class Plant:
         acknowledged = set(writer.acknowledged.copy().items())
         wait_for(all_written([writer], 5), "writes go on")
         wait_for(lambda: self.is_level(self.cluster.nodes), "all replicas are level")
-        times = np.concatenate([times_of(day) for day in range(self.day_count)])
-        values = np.concatenate([values_of(day) for day in range(self.day_count)], axis=2)
         for node in self.cluster.nodes:
             with self.session(node) as session:
                 session.execute("SET CONSISTENCY LEVEL WEAK")
-                for at, device in enumerate(DEVICES):
-                    table = session.query(f"SELECT {', '.join(FIELDS)} FROM {DATABASE}.{device}").to_arrow()
-                    assert np.array_equal(times, table.column(0).cast(pa.int64()))
-                    assert np.array_equal(values[:, at], [column.to_numpy() for column in table.columns[1:]])
+                for day in range(self.day_count):
+                    assert_has_day(session, day)
                 assert acknowledged <= {tuple(row) for row in session.query(f"SELECT v FROM {DATABASE}.d")}
 
 
@@ -120,6 +116,15 @@ def times_of(day):
 def values_of(day):
     """By field, device and row."""
     return np.random.default_rng(day).random((len(FIELDS), len(DEVICES), ROWS_A_DAY))
+
+
+def assert_has_day(session, day):
+    during = f"time >= {times_of(day)[0]} AND time < {times_of(day + 1)[0]}"
+    table = session.query(f"SELECT {', '.join(FIELDS)} FROM {DATABASE}.* WHERE {during} ALIGN BY DEVICE").to_arrow()
+    times, devices, *columns = table.columns
+    assert [f"{DATABASE}.{device}" for device in DEVICES] == devices[::ROWS_A_DAY].to_pylist()
+    assert np.array_equal(np.tile(times_of(day), len(DEVICES)), times.cast(pa.int64()))
+    assert np.array_equal(values_of(day).reshape(len(FIELDS), -1), [column.to_numpy() for column in columns])
 
 
 def is_copying(report):
