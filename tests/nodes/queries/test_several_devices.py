@@ -132,3 +132,47 @@ def test_count_time_in_an_expression_is_one_count_of_all_series(current):
     rows = current.query("SELECT 2 * count_time(*) FROM root.w.oven.north.* HAVING count_time(*) > 3")
     assert (("2 * count_time(*)",), [(8,)]) == (rows.columns, list(rows))
     assert current.warning is None
+
+
+@pytest.fixture(scope="module")
+def pumps(node):
+    """Each pump has two devices. Pump r has lost its inlet."""
+    pressures = {
+        "p.inlet": (1, -999),
+        "p.outlet": (5, 6),
+        "q.inlet": (10, 20),
+        "q.outlet": (30, 50),
+        "r.outlet": (7, 7),
+    }
+    with Session([node.client_address], dialect="current") as session:
+        session.execute("CREATE DATABASE root.pumps")
+        for device, (first, second) in pressures.items():
+            session.execute(f"CREATE TIMESERIES root.pumps.{device}.bar DOUBLE TAGS(line=one)")
+            session.execute(f"INSERT INTO root.pumps.{device}(time, bar) VALUES (1, {first}), (2, {second})")
+        session.execute("INSERT INTO root.pumps.p(time, rpm) VALUES (1, 0), (2, 900)")
+        session.execute("INSERT INTO root.pumps.q(time, rpm) VALUES (1, 900), (2, 0)")
+
+
+@pytest.mark.usefixtures("pumps")
+@pytest.mark.parametrize(
+    ("query", "values"),
+    [
+        ("sum(outlet.bar - inlet.bar) FROM root.pumps.p WHERE inlet.bar > 0", (4,)),
+        ("sum(outlet.bar), sum(inlet.bar) FROM root.pumps.p WHERE inlet.bar > 0", (5, 1)),
+        ("sum(outlet.bar - inlet.bar) FROM root.pumps.*", (1059,)),
+        ("sum(outlet.bar - inlet.bar) FROM root.pumps.* WHERE inlet.bar > 0", (54,)),
+        ("sum(outlet.bar - inlet.bar) FROM root.pumps.p, root.pumps.q WHERE inlet.bar > 0", (54,)),
+        ("sum(*.outlet.bar - *.inlet.bar) FROM root.pumps WHERE root.pumps.*.inlet.bar > 0", (54,)),
+        ("sum(outlet.bar) FROM root.pumps.* WHERE inlet.bar > 0", (85,)),
+        ("sum(outlet.bar), sum(inlet.bar) FROM root.pumps.** WHERE inlet.bar > 0", (85, 31)),
+        ("sum(*.outlet.bar - p.inlet.bar) FROM root.pumps WHERE p.inlet.bar > 0", (39,)),
+        ("sum(p.inlet.bar - *.outlet.bar) FROM root.pumps WHERE p.inlet.bar > 0", (-39,)),
+        ("sum(outlet.bar) FROM root.pumps.p WHERE rpm > 0", (6,)),
+        ("sum(*.bar) FROM root.pumps.q WHERE rpm > 0", (40,)),
+        ("sum(outlet.bar) FROM root.pumps.* WHERE rpm > 0", (36,)),
+        ("count(bar) FROM root.pumps.** WHERE rpm > 0", (0,)),
+    ],
+)
+def test_a_path_that_names_another_device_means_that_of_the_same_machine(current, query, values):
+    assert [("one", *values)] == list(current.query(f"SELECT {query} GROUP BY TAGS(line)"))
+    assert current.warning is None

@@ -357,11 +357,12 @@ class _QueryBinder(ScopeBinder):
         paths = paths_in(*[item.expression for item in items])
         groups = lists_in_hash_order(dict.fromkeys(values for path in paths for values in of_tags(Path(path))))
         outputs, parts = self._divided(items, groups, of_tags, names, *query.tags)
-        selected = {split_series(series.path)[0] for path in paths for series in self.matches(path)}
+        devices = {path: {split_series(series.path)[0] for series in self.matches(path)} for path in paths}
+        selected = {device for some in devices.values() for device in some}
         is_divided = len(selected) > 1 and needs_devices_apart(query)
         if is_divided and not isinstance(query.grouping, TimeGroups | None):
             raise ExpressionRefused(_TAGS_WITH_ROW_GROUPS)
-        tested = ConditionSeries(cache(self._tested_series), selected)
+        tested = ConditionSeries(cache(self._tested_series), devices)
         scopes = []
         for values, found in parts.items():
             labels = tuple([value or _NO_TAG for value in values])

@@ -1,13 +1,47 @@
-"""Divides a group of GROUP BY TAGS into its devices, so that each is tested, and pairs its series, by itself."""
+"""Divides a group of GROUP BY TAGS into its devices, so that each is tested, and pairs its series, by itself.
 
-from collections.abc import Callable, Mapping, Sequence
+A path such as `inlet.t` names a device below a *machine*, which is the part of the full path that FROM and wildcards
+have matched. The devices of one machine belong together. For a path such as `t` or `*.t`, each device is a machine.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
+from typing import NamedTuple
 
 from iotdb_cluster.server.query.plan.scope_binder import is_full
 from iotdb_cluster.sql.expressions import Call, Expression, MergedSeries, Path, merged_in, paths_in, replaced
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import is_wildcard
+
+_Nodes = tuple[str, ...]
+
+
+class _DevicePart(NamedTuple):
+    """The nodes before the measurement, as the query has them."""
+
+    matching: _Nodes
+    """The nodes up to the last wildcard. A full path has at least `root` here."""
+    named: _Nodes
+    """The further nodes, which lead from a machine to its device."""
+
+    @classmethod
+    def of(cls, path: str) -> "_DevicePart":
+        nodes = tuple(nodes_of(path)[:-1])
+        ends = [at for at, node in enumerate(nodes, 1) if is_wildcard(node)]
+        end = max(ends, default=1 if is_full(path) else 0)
+        return cls(nodes[:end], nodes[end:])
+
+    def machine_of(self, device: str) -> _Nodes:
+        nodes = nodes_of(device)
+        return tuple(nodes[: len(nodes) - len(self.named)])
+
+    def by_machine(self, paths: Iterable[str]) -> dict[_Nodes, list[str]]:
+        found: dict[_Nodes, list[str]] = {}
+        for path in paths:
+            found.setdefault(self.machine_of(split_series(path)[0]), []).append(path)
+        return found
 
 
 def needs_devices_apart(query: Query) -> bool:
@@ -16,61 +50,70 @@ def needs_devices_apart(query: Query) -> bool:
 
 
 def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
-    """All calls for each device, with only its own series. A call has none where the device lacks one of them.
+    """All calls for each device, with only the series of its machine. A call has none where one of them is missing.
 
-    A call such as `avg(outlet.t - inlet.t)` names different devices itself. It belongs to those of its first path.
+    A call such as `avg(outlet.t - inlet.t)` belongs to the devices of its first path. In `avg(*.t - hall.t)`, the paths
+    do not match the same machines, so each of these devices gets all series of the second one.
     """
     merged = dict.fromkeys(series for call in calls for series in merged_in(call))
-    paths = {series: _by_device(series.paths) for series in merged}
-    devices = dict.fromkeys(device for call in calls for series in merged_in(call)[:1] for device in paths[series])
+    parts = {series: _DevicePart.of(series.name) for series in merged}
+    of_machines = {series: part.by_machine(series.paths) for series, part in parts.items()}
+    devices = dict.fromkeys(
+        split_series(path)[0] for call in calls for series in merged_in(call)[:1] for path in series.paths
+    )
+
+    def paths_for(device: str, series: MergedSeries, first: MergedSeries) -> Sequence[str]:
+        if parts[series].matching != parts[first].matching:
+            return series.paths
+        paths = of_machines[series].get(parts[first].machine_of(device), [])
+        if parts[series] == parts[first]:
+            return [path for path in paths if split_series(path)[0] == device]
+        return paths
 
     def of_device(call: Call, device: str) -> Call:
         every = merged_in(call)
-        own = {
-            series: replace(series, paths=tuple(paths[series].get(device, ())))
-            if _device_part(series) == _device_part(every[0])
-            else series
-            for series in every
-        }
+        own = {series: replace(series, paths=tuple(paths_for(device, series, every[0]))) for series in every}
         return replace(call, arguments=tuple([replaced(argument, own) for argument in call.arguments]))
 
     return {device: [of_device(call, device) for call in calls] for device in devices}
 
 
 class ConditionSeries:
-    """The series that a path of WHERE stands for in each device.
+    """The series that a path of WHERE stands for in each device: those of the nearest machine that it belongs to.
 
-    That is the device's own series, as with ALIGN BY DEVICE. But all devices share a path that names other series:
-    one that begins with `root` and has no wildcard, or one with several nodes that matches no selected device.
+    All devices share a path with several nodes if none of them belongs to one of its machines.
     """
 
-    def __init__(self, series: Callable[[Path], Sequence[Expression]], selected_devices: set[str]) -> None:
+    def __init__(self, series: Callable[[Path], Sequence[Expression]], selected: Mapping[str, set[str]]) -> None:
+        """`selected` has the devices of each selected path."""
         self._series = series
-        self._selected_devices = selected_devices
-        self._own: dict[Path, Mapping[str, Sequence[str]] | None] = {}
+        self._devices = {device for devices in selected.values() for device in devices}
+        self._matched_by_from = {
+            device for path, devices in selected.items() if len(nodes_of(path)) == 1 for device in devices
+        }
+        self._part_of = cache(_DevicePart.of)
+        self._own: dict[Path, Mapping[_Nodes, Sequence[str]] | None] = {}
 
     def of_device(self, device: str, path: Path) -> Sequence[Expression]:
         if path not in self._own:
             self._own[path] = self._divided(path)
         own = self._own[path]
-        return self._series(path) if own is None else [Path(each) for each in own.get(device, ())]
+        if own is None:
+            return self._series(path)
+        nearest = next((own[machine] for machine in self._machines_of(device, path) if machine in own), ())
+        return [Path(each) for each in nearest]
 
-    def _divided(self, path: Path) -> Mapping[str, Sequence[str]] | None:
+    def _divided(self, path: Path) -> Mapping[_Nodes, Sequence[str]] | None:
         """None for a shared path."""
-        nodes = nodes_of(path.path)
-        if is_full(path.path) and not any(map(is_wildcard, nodes)):
-            return None
-        own = _by_device([each.path for each in self._series(path) if isinstance(each, Path)])
-        return own if len(nodes) == 1 or not self._selected_devices.isdisjoint(own) else None
+        part = self._part_of(path.path)
+        own = part.by_machine(each.path for each in self._series(path) if isinstance(each, Path))
+        machines = (machine for device in self._devices for machine in self._machines_of(device, path))
+        return own if len(nodes_of(path.path)) == 1 or any(machine in own for machine in machines) else None
 
-
-def _by_device(paths: Sequence[str]) -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {}
-    for path in paths:
-        found.setdefault(split_series(path)[0], []).append(path)
-    return found
-
-
-def _device_part(series: MergedSeries) -> tuple[str, ...]:
-    """The nodes before the measurement, as the query has them."""
-    return tuple(nodes_of(series.name)[:-1])
+    def _machines_of(self, device: str, path: Path) -> Iterator[_Nodes]:
+        """The nearest comes first. If a path could match the device itself, a parent cannot stand in for it."""
+        part = self._part_of(path.path)
+        nodes = tuple(nodes_of(device))
+        yield nodes
+        if part.named or not (part.matching or device in self._matched_by_from):
+            yield from (nodes[:length] for length in range(len(nodes) - 1, 0, -1))
