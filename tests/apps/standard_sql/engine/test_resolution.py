@@ -116,6 +116,25 @@ def test_a_missing_partner_is_no_row(hall, sql, rows):
     check_answer(hall, sql)
 
 
+@pytest.mark.parametrize(
+    ("test", "truth"),
+    [
+        ("(NULL::int, 1) < (2, 2)", None),
+        ("(2, NULL::int) >= (2, 2)", None),
+        ("(1, NULL::int) < (2, 2)", True),
+        ("(1, 2, 3) <= (1, 2, 3)", True),
+        ("(1, 2, 3) < (1, 2, 3)", False),
+        ("(1, 3, 0) > (1, 2, 3)", True),
+        ("ROW(2, NULL::int) > ((2, 2))", None),
+        ("ROW(2, NULL::int) = ROW(2, NULL::int)", None),
+        ("ROW(id, date_trunc('day', time)) IN (SELECT 'a', DATE '2024-03-05')", True),
+        ("(time, id) > ('2024-03-05 22:30', 'b')", True),
+    ],
+)
+def test_rows_are_compared_pair_by_pair(hall, test, truth):
+    assert [(truth,)] == hall.rows(f"SELECT {test} FROM alarm")
+
+
 def test_the_columns_of_using_come_first_and_have_the_common_type(hall):
     assert ["id", "time", "Fill", "t", "code"] == names_of(hall, "SELECT * FROM oven JOIN alarm USING (id, time)")
     assert [(3.5,)] == hall.rows("SELECT code / 2 FROM alarm JOIN (SELECT 7.0 AS code) q USING (code)")

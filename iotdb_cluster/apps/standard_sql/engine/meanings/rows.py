@@ -4,6 +4,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
+from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, unsupported
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import BOOLEAN, decimals_of, is_inexact
 from iotdb_cluster.apps.standard_sql.engine.meanings.value_texts import text_of
@@ -45,10 +46,35 @@ def _is_element(value: exp.Expr, array: str) -> exp.Expr:
 
 def _equal_rows(left: exp.Expr, right: exp.Expr) -> exp.Expr:
     """`(a, b) = (c, d)`. In a row, DuckDB takes null for a value that equals itself."""
-    if len(left.expressions) != len(right.expressions):
-        raise PgError(SqlState.SYNTAX_ERROR, "unequal number of entries in row expressions")
-    pairs = zip(left.expressions, right.expressions, strict=True)
+    pairs = _pairs_of(left, right)
     return exp.paren(exp.and_(*[filled("_0 = _1", *pair) for pair in pairs]), copy=False)
+
+
+def _ordering(node: exp.Expr) -> exp.Expr:
+    """`(a, b) < (c, d)`. The first pair that differs or has a null decides. For DuckDB, null is the greatest value."""
+    if not isinstance(node.this, exp.Tuple) or not isinstance(node.expression, exp.Tuple):
+        return node
+    *earlier, last = _pairs_of(node.this, node.expression)
+    strict = "<" if isinstance(node, exp.LT | exp.LTE) else ">"
+    test = filled(f"_0 {strict}= _1" if isinstance(node, exp.LTE | exp.GTE) else f"_0 {strict} _1", *last)
+    for pair in reversed(earlier):
+        test = filled(f"_0 {strict} _1 OR (_0 = _1 AND _2)", *pair, test)
+    return test
+
+
+def _pairs_of(left: exp.Expr, right: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+    if len(left.expressions) != len(right.expressions) or not left.expressions:
+        raise PgError(SqlState.SYNTAX_ERROR, "unequal number of entries in row expressions")
+    return list(zip(left.expressions, right.expressions, strict=True))
+
+
+def _compared_row(node: exp.Expr, _: Types) -> exp.Expr:
+    """A compared `ROW(a, b)` or `((a, b))` becomes `(a, b)`, so the rules for comparisons need only one spelling."""
+    row = without_parentheses(node)
+    is_compared = isinstance(node.parent, (*COMPARISONS, exp.In))
+    if is_compared and is_row(row) and len(row.expressions) > 1:
+        return exp.Tuple(expressions=row.expressions)
+    return node
 
 
 def _null_test(node: exp.Is) -> exp.Expr:
@@ -109,11 +135,19 @@ RULES = Rules(
     nodes={
         exp.EQ: _equality,
         exp.NEQ: _equality,
+        **dict.fromkeys((exp.LT, exp.LTE, exp.GT, exp.GTE), _ordering),
         exp.ArrayPosition: _position_in_array,
         exp.Fetch: _fetch,
         exp.Is: _null_test,
         exp.JSONArrayAgg: _json_aggregate,
     },
-    typed={exp.Union: _recursion, exp.Limit: _row_count, exp.Offset: _row_count, ROW_TEXT: _row_text},
+    typed={
+        exp.Union: _recursion,
+        exp.Limit: _row_count,
+        exp.Offset: _row_count,
+        ROW_TEXT: _row_text,
+        "row": _compared_row,
+        exp.Paren: _compared_row,
+    },
     macros=_MACROS,
 )

@@ -102,7 +102,7 @@ def _of_first_columns(condition: exp.Expr, statement: Statement) -> exp.Expr:
     for left, operator, right in sides_of(condition):
         if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple) and left.expressions and right.expressions:
             firsts = left.expressions[0], right.expressions[0]
-            # In a row, null is the greatest value.
+            # For BETWEEN of rows, null is the greatest value.
             if any(is_constant(first) and _may_be_null(first, statement) for first in firsts):
                 return condition
             including = {CompareOp.GT: CompareOp.GTEQ, CompareOp.LT: CompareOp.LTEQ}.get(operator, operator)
