@@ -193,6 +193,11 @@ def test_an_aggregate_computes_nothing_for_the_rows_that_its_filter_drops(hall):
     assert [(15.5, 2, 20), (23, 2, 30), (30.5, 2, 40)] == hall.rows(sql)
 
 
+def test_a_filter_also_guards_the_members_of_a_row(hall):
+    sql = "SELECT count(DISTINCT (id, t / fill)) FILTER (WHERE fill > 0) FROM oven GROUP BY id"
+    assert [(2,), (2,), (2,)] == hall.rows(sql)
+
+
 def test_the_pushdown_leaves_an_unknown_kind_of_expression_alone(hall):
     check(hall, "SELECT t FROM oven WHERE upper(id) = 'A'", "devices: 1 of 3")
     check(hall, "SELECT t FROM oven WHERE array_reverse(ARRAY[id]) = ARRAY['a']", "devices: 3 of 3")

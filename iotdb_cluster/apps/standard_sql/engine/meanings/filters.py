@@ -20,7 +20,7 @@ def guard_filtered_arguments(tree: exp.Expr) -> None:
         if has_random_part(condition):
             continue
         for argument in list(_arguments_of(node.this, is_call=True)):
-            is_computed = not isinstance(without_parentheses(argument), exp.Column | exp.Tuple)
+            is_computed = not isinstance(without_parentheses(argument), exp.Column)
             if is_computed and argument.find(exp.Column) is not None:
                 branch = exp.If(this=condition.copy())
                 argument.replace(exp.Case(ifs=[branch]))
@@ -32,7 +32,7 @@ def _arguments_of(node: exp.Expr, *, is_call: bool) -> Iterator[exp.Expr]:
     if isinstance(node, _AROUND_ARGUMENTS):
         for part in node.iter_expressions():
             yield from _arguments_of(part, is_call=is_call and part.arg_key == "this")
-    elif is_call:
+    elif is_call or isinstance(node, exp.Tuple):
         for argument in node.iter_expressions():
             yield from _arguments_of(argument, is_call=False)
     else:
