@@ -117,6 +117,21 @@ def test_a_missing_partner_is_no_row(hall, sql, rows):
 
 
 @pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT q FROM {} ORDER BY q",
+        "SELECT DISTINCT q AS r FROM {} ORDER BY 1",
+        "SELECT DISTINCT ON (q) q FROM {} ORDER BY q",
+        "SELECT q FROM {} GROUP BY q ORDER BY 1",
+        "SELECT q FROM {} GROUP BY n ORDER BY n",
+        "SELECT q FROM alarm LEFT JOIN {} ON n > code ORDER BY q",
+    ],
+)
+def test_whole_rows_are_sorted_by_their_members(hall, sql):
+    assert [("(9)",), ("(10)",)] == hall.rows(sql.format("(VALUES (10), (9)) q(n)"))
+
+
+@pytest.mark.parametrize(
     ("test", "truth"),
     [
         ("(NULL::int, 1) < (2, 2)", None),

@@ -17,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.references import (
     resolve_expression,
 )
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope, Selected, written_name
+from iotdb_cluster.apps.standard_sql.engine.resolution.whole_rows import structure_behind
 from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -38,24 +39,24 @@ class SelectKeys:
             self._resolve_key(key, self._scope, prefers_selected=False)
         shadowed: list[tuple[exp.Expr, Selected]] = []
         scope = self._scope._replace(shadowed=shadowed)
-        for key in self._sort_keys():
+        for key in sort_keys(self._select):
             self._resolve_key(key, scope, prefers_selected=True)
         for clause in filter(None, map(self._select.args.get, ("having", "qualify"))):
             resolve_expression(clause, scope, self._resolution)
         refused = [(use, item) for use, item in shadowed if self._is_gone(use)]
         for use, item in refused:
-            if any(key is use for key in self._sort_keys()) and self._columns is not None:
+            if any(key is use for key in sort_keys(self._select)) and self._columns is not None:
                 use.replace(exp.Literal.number(item.position))
             else:
                 put_selected(use, item, self._resolution, is_in_subquery=use.parent_select is not self._select)
+        self._sort_rows_by_members()
 
-    def _sort_keys(self) -> list[exp.Expr]:
-        order = self._select.args.get("order")
-        distinct = self._select.args.get("distinct")
-        keys = [ordered.this for ordered in order.expressions] if order else []
-        if distinct is not None and (groups := distinct.args.get("on")) is not None:
-            keys += groups.expressions
-        return list(map(without_parentheses, keys))
+    def _sort_rows_by_members(self) -> None:
+        items = self._scope.selected if self._columns is not None else ()
+        for key in sort_keys(self._select):
+            is_position = key.is_int and 1 <= int(key.to_py()) <= len(items)
+            if is_position and (row := structure_behind(items[int(key.to_py()) - 1].value)) is not None:
+                key.replace(exp.AnyValue(this=row) if self._has_groups() else row)
 
     def _resolve_key(self, key: exp.Expr, scope: Scope, *, prefers_selected: bool) -> None:
         if not isinstance(key, exp.Column) or key.table:
@@ -118,6 +119,16 @@ class SelectKeys:
         for key in _group_keys(group):
             is_position = key.is_int and 1 <= int(key.to_py()) <= len(items)
             yield items[int(key.to_py()) - 1] if is_position else key
+
+
+def sort_keys(select: exp.Expr) -> list[exp.Expr]:
+    """The keys of ORDER BY and DISTINCT ON."""
+    order = select.args.get("order")
+    distinct = select.args.get("distinct")
+    keys = [ordered.this for ordered in order.expressions] if order else []
+    if distinct is not None and (groups := distinct.args.get("on")) is not None:
+        keys += groups.expressions
+    return list(map(without_parentheses, keys))
 
 
 def resolve_order_of_union(order: exp.Expr, parts: Sequence[NamedColumns | None], resolution: Resolution) -> None:

@@ -9,9 +9,12 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.rows import ROW_TEXT
 from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relation
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name, identifier, qualified
+from iotdb_cluster.apps.standard_sql.engine.templates import call, find_all, function_name, identifier, qualified
 
 _PRESENCE = "<is present>"
+
+_STRUCTURE = "structure"
+"""The key under which the text of a selected row notes the row itself."""
 
 
 def expects_row(column: exp.Expr) -> bool:
@@ -33,10 +36,32 @@ def replace_whole_row(column: exp.Column, relation: Relation, resolution: Resolu
     elif column.is_star and column.parent is user and (isinstance(user, exp.Tuple) or function_name(user) == "row"):
         members = [_columns_of(relation) if each is column else [each] for each in user.expressions]
         user.set("expressions", [member for some in members for member in some])
+    elif not _becomes_text(user):
+        column.replace(_if_present(_structure_of(relation), relation, resolution))
     else:
-        row = call(ROW_TEXT, *_columns_of(relation)) if _becomes_text(user) else _structure_of(relation)
-        is_present = exp.Is(this=_presence_of(relation, resolution), expression=exp.Null(), negate=True)
-        column.replace(exp.Paren(this=exp.Case(ifs=[exp.If(this=is_present, true=row)])))
+        text = _if_present(call(ROW_TEXT, *_columns_of(relation)), relation, resolution)
+        if isinstance(user, exp.Select):
+            text.meta[_STRUCTURE] = _if_present(_structure_of(relation), relation, resolution)
+        column.replace(text)
+
+
+def structure_behind(item: exp.Expr) -> exp.Expr | None:
+    """If a selected item is the text of a whole row, that row. Rows are sorted by their members, not by their text."""
+    while isinstance(item, exp.Paren):
+        structure: exp.Expr | None = item.meta_get(_STRUCTURE)
+        if structure is not None:
+            return structure.copy()
+        item = item.this
+    return None
+
+
+def _if_present(row: exp.Expr, relation: Relation, resolution: Resolution) -> exp.Expr:
+    """Without an outer join, the test is left out, because GROUP BY might not have its column."""
+    select = relation.node.parent_select
+    if select is not None and not any(join.side or join.method for join in find_all(select, exp.Join)):
+        return exp.Paren(this=row)
+    is_present = exp.Is(this=_presence_of(relation, resolution), expression=exp.Null(), negate=True)
+    return exp.Paren(this=exp.Case(ifs=[exp.If(this=is_present, true=row)]))
 
 
 def _user_of(column: exp.Expr) -> exp.Expr:
