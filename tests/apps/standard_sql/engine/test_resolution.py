@@ -150,6 +150,33 @@ def test_rows_are_compared_pair_by_pair(hall, test, truth):
     assert [(truth,)] == hall.rows(f"SELECT {test} FROM alarm")
 
 
+@pytest.mark.parametrize(
+    ("sql", "rows", "columns"),
+    [
+        ("SELECT t FROM (SELECT DISTINCT ON (2) * FROM oven ORDER BY 2, 4) q WHERE t < 0", [(-999,)], "id, t"),
+        ("SELECT t FROM (SELECT * FROM (SELECT * FROM oven) a ORDER BY t LIMIT 1) q", [(-999,)], "t"),
+        ("SELECT count(*) FROM (SELECT * FROM oven LIMIT 4) q", [(4,)], "time"),
+        ("SELECT count(*) FROM (SELECT DISTINCT * FROM oven) q", [(9,)], "time, id, Fill, t"),
+        ("SELECT d FROM (SELECT * FROM oven ORDER BY t LIMIT 1) q(a, b, c, d)", [(-999,)], "time, id, Fill, t"),
+        (
+            "WITH w AS (SELECT * FROM oven ORDER BY t LIMIT 1) SELECT a.id, b.t FROM w a, w b",
+            [("b", -999)],
+            "id, t",
+        ),
+        ("SELECT count(t) FROM (SELECT * FROM oven UNION ALL SELECT * FROM oven) q", [(18,)], "t"),
+        ("SELECT count(id) FROM (SELECT * FROM oven UNION SELECT * FROM oven) q", [(9,)], "time, id, Fill, t"),
+    ],
+)
+def test_a_star_in_a_subquery_has_only_the_columns_that_count(hall, sql, rows, columns):
+    assert rows == hall.rows(sql)
+    assert {columns} == {line.partition("columns: ")[2] for line in hall.plan(sql)}
+
+
+@pytest.mark.parametrize("query", ["SELECT * FROM oven GROUP BY id", "SELECT *, count(*) FROM oven"])
+def test_an_unused_column_must_still_be_grouped(hall, query):
+    assert "GROUP BY" in hall.error(f"SELECT count(*) FROM ({query}) q").message
+
+
 def test_the_columns_of_using_come_first_and_have_the_common_type(hall):
     assert ["id", "time", "Fill", "t", "code"] == names_of(hall, "SELECT * FROM oven JOIN alarm USING (id, time)")
     assert [(3.5,)] == hall.rows("SELECT code / 2 FROM alarm JOIN (SELECT 7.0 AS code) q USING (code)")

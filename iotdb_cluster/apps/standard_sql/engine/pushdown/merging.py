@@ -12,9 +12,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
 from iotdb_cluster.apps.standard_sql.engine.meanings.rows import is_row
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import INTEGERS, REAL, is_numeric
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import (
-    Bindings,
-)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import has_cast_to_real
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     conjuncts,
@@ -38,6 +36,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import (
     has_only,
     identifier,
     put,
+    qualified,
     without_parentheses,
 )
 
@@ -217,6 +216,9 @@ def _comparisons_around(column: exp.Column) -> Iterator[exp.Expr]:
 def _with_own_type(item: exp.Expr) -> exp.Expr | None:
     """A copy that keeps its type in any place. A plain constant would take another one, or stand for a position."""
     value = without_parentheses(item)
+    if isinstance(value, exp.Column):
+        # A star may have thousands of columns, and sqlglot's `copy` takes several times as long.
+        return qualified(value.table, value.name)
     if is_row(value):
         return None
     if value.is_string:
@@ -226,7 +228,7 @@ def _with_own_type(item: exp.Expr) -> exp.Expr | None:
     number = without_parentheses(value.this) if isinstance(value, exp.Neg) else value
     if isinstance(number, exp.Literal | exp.Null | exp.Boolean | exp.RawString | exp.ByteString):
         return None
-    return value.copy() if isinstance(value, exp.Column) else exp.Paren(this=value.copy())
+    return exp.Paren(this=value.copy())
 
 
 def _replace(column: exp.Column, item: exp.Expr) -> None:

@@ -14,6 +14,7 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import NO_NAME
 from iotdb_cluster.apps.standard_sql.engine.resolution.references import resolve_expression
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import FindTable, Resolution, Scope
 from iotdb_cluster.apps.standard_sql.engine.resolution.select_list import SelectList
+from iotdb_cluster.apps.standard_sql.engine.resolution.unused_columns import drop_unused_columns
 from iotdb_cluster.apps.standard_sql.engine.resolution.with_names import resolve_with_names
 
 _WITH_OWN_RULES = ("with_", "from_", "joins", "expressions", "group", "distinct", "order", "having", "qualify")
@@ -25,6 +26,8 @@ def resolve_names(tree: exp.Expr, find_table: FindTable) -> bool:
     resolve_with_names(tree, find_table)
     resolver = _Resolver(find_table)
     resolver.query(tree, None, is_result=True)
+    if resolver.resolution.is_complete and resolver.resolution.has_inner_star:
+        drop_unused_columns(tree)
     return resolver.resolution.is_complete
 
 

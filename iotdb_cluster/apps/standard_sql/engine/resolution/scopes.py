@@ -67,6 +67,8 @@ class Resolution:
     """Resolves a subquery, and returns its columns if they are known."""
     is_complete: bool = True
     """False once a name is left to DuckDB. That is an unknown name, or one in a form that only DuckDB has."""
+    has_inner_star: bool = False
+    """True once a star is written out in a query that does not name the columns of the result."""
     with_columns: dict[int, NamedColumns | None] = field(default_factory=dict)
     """The columns of each WITH query, by the `id` of its node."""
     copied_count: int = 0

@@ -43,6 +43,7 @@ class SelectList:
             value = without_parentheses(item.unalias())
             if _is_star(value):
                 self._add_star(value)
+                self._resolution.has_inner_star |= not is_result
             else:
                 self._add_item(item)
         named = [item.column for item in self.selected]
