@@ -126,7 +126,7 @@ replica_num: 1
 # Close a session after this time without a request.
 #session_idle_ms: 3600000
 
-# Time zone of a Thrift session that names none. If you set it, it applies to REST, too.
+# Time zone of a Thrift session that names none. For REST, see http_time_zone.
 #time_zone: "+08:00"
 
 # The main account, which may do everything.
@@ -160,6 +160,10 @@ replica_num: 1
 
 # The file with the private key of http_tls_cert.
 #http_tls_key: ""
+
+# Time zone of a REST request that names none. Empty: time_zone if you have set it yourself, or else the zone
+# of this machine.
+#http_time_zone: ""
 
 # Maximum size of a request, also after decompression.
 #http_body_max_mb: 32

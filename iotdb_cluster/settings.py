@@ -115,6 +115,10 @@ def _bindable(host: str) -> str | None:
     return None if host == "" else host_fault(host)
 
 
+def _time_zone_or_empty(name: str) -> str | None:
+    return _time_zone(name) if name else None
+
+
 def _time_zone(name: str) -> str | None:
     try:
         normalised(name)
@@ -316,7 +320,7 @@ class Settings:
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
     time_zone: str = CLIENTS.setting(
-        "+08:00", "Time zone of a Thrift session that names none. If you set it, it applies to REST, too.", _time_zone
+        "+08:00", "Time zone of a Thrift session that names none. For REST, see http_time_zone.", _time_zone
     )
     username: str = CLIENTS.setting("root", "The main account, which may do everything.", _not_empty)
     password: str = CLIENTS.setting(
@@ -348,6 +352,12 @@ class Settings:
     )
     http_tls_cert: str = HTTP.setting("", "A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.")
     http_tls_key: str = HTTP.setting("", "The file with the private key of http_tls_cert.")
+    http_time_zone: str = HTTP.setting(
+        "",
+        "Time zone of a REST request that names none. Empty: time_zone if you have set it yourself, or else the zone "
+        "of this machine.",
+        _time_zone_or_empty,
+    )
     http_body_max_mb: int = HTTP.setting(32, "Maximum size of a request, also after decompression.", _between(1, 1024))
 
     pg_port: int = POSTGRESQL.setting(

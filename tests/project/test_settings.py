@@ -155,6 +155,7 @@ def test_seed_nodes_that_cannot_be_are_refused(seeds):
         ("local_meta_port: 70000", "local_meta_port = 70000: must be from 1 to 65535"),
         ("local_data_port: 9003", "must be three different ports"),
         ("read_consistency: strongest", "read_consistency = 'strongest': must be one of strong, mid, weak"),
+        ("http_time_zone: Nowhere/Land", "http_time_zone = 'Nowhere/Land': must be an offset such as +08:00"),
         ("time_zone: Nowhere/Land", "time_zone = 'Nowhere/Land': must be an offset such as +08:00"),
         ("heartbeat_interval_ms: 500", "election_timeout_min_ms = 750: must be at least twice"),
         ("election_timeout_max_ms: 750", "election_timeout_max_ms = 750: must be more than"),

@@ -109,7 +109,7 @@ def write_directory(
     authority: "Authority | None",
     *,
     systemd: bool,
-    has_default_zone: bool = True,
+    has_default_zone: bool = False,
 ) -> list[str]:
     """Write the files of one machine. Returns what to tell the user."""
     text = as_yaml(values, has_default_zone=has_default_zone)
@@ -132,7 +132,7 @@ def new_cluster_settings(time_zone: str) -> dict[str, Any]:
 
     `init` writes these, and the Compose file of docs/containers.md has them as variables.
     """
-    return {"require_read_schema": True, "time_zone": time_zone}
+    return {"require_read_schema": True, "time_zone": time_zone, "http_time_zone": time_zone}
 
 
 def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """Tells a `time_zone` that a user has chosen from one that a program has written into the file.
 
-REST follows only the first kind. Until 0.6.0 it used the zone of its machine whatever the file said, so following a
-default would shift the timestamps of running collectors.
+Without `http_time_zone`, REST follows only the first kind. Until 0.6.0 it used the zone of its machine whatever the
+file said, so following a default would shift the timestamps of running collectors.
 """
 
 import re
@@ -20,7 +20,7 @@ _OTHER_SETTINGS = "# ==== All other settings"
 
 
 def init_mark(zone: str) -> str:
-    """The comment above a `time_zone` that `init` has chosen."""
+    """The comment above a `time_zone` that the `init` of 0.7.0 has chosen. A joining node inherits it."""
     return _INIT_MARK.format(zone)
 
 
@@ -43,6 +43,6 @@ def notices_about_default(settings: Settings) -> list[str]:
         return []
     text = (
         "REST reads times without an offset in the zone of this machine, because init may have written "
-        f"time_zone {settings.time_zone}. To use that zone for REST, too, delete the comment above it"
+        f"time_zone {settings.time_zone}. To use that zone for REST, too, set http_time_zone"
     )
     return [text]

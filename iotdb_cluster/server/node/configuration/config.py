@@ -61,7 +61,7 @@ class Configuration:
     from_variables: tuple[str, ...] = ()
     """The names of the settings that come from a variable."""
     chosen_zone: str | None = None
-    """The `time_zone`, if a user has chosen it."""
+    """The zone of REST: `http_time_zone`, or else a `time_zone` that a user has chosen."""
 
     @property
     def source(self) -> str:
@@ -104,7 +104,9 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
     notices += _placeholder_notices(settings, chosen)
     notices += _client_password_notices(settings, environment)
     chosen_zone = settings.time_zone if "time_zone" in chosen else None
-    if chosen_zone and file is not None and "time_zone" not in variables and is_default_in(file, chosen_zone):
+    if settings.http_time_zone:
+        chosen_zone = settings.http_time_zone
+    elif chosen_zone and file is not None and "time_zone" not in variables and is_default_in(file, chosen_zone):
         notices += notices_about_default(settings)
         chosen_zone = None
     return Configuration(settings, file, (*notices, *warnings_about(settings)), chosen, tuple(variables), chosen_zone)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.cli.local.new_configuration import new_cluster_settings
 from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
@@ -24,6 +25,9 @@ def loaded(tmp_path, text, **variables):
         pytest.param(as_yaml(), None, id="shipped"),
         pytest.param(as_yaml().replace("#time_zone", "time_zone"), "+08:00", id="shipped, and turned on"),
         pytest.param(OF_INIT, None, id="of init"),
+        pytest.param(OF_INIT + "http_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="of init, with a zone for REST"),
+        pytest.param("time_zone: UTC\nhttp_time_zone: Asia/Tokyo\n", "Asia/Tokyo", id="both written by hand"),
+        pytest.param(as_yaml(new_cluster_settings("Asia/Tokyo")), "Asia/Tokyo", id="of a new cluster"),
         pytest.param(OF_INIT.replace('"Europe/Berlin"', "Asia/Tokyo"), "Asia/Tokyo", id="of init, and changed"),
         pytest.param(OLD_ENTRY.format("+08:00"), None, id="shipped with 0.6.0"),
         pytest.param(OLD_ENTRY.format("+01:00"), "+01:00", id="shipped with 0.6.0, and changed"),
@@ -45,4 +49,4 @@ def test_a_variable_is_always_a_choice(tmp_path):
 @pytest.mark.parametrize(("zone", "count"), [(local_time_zone(), 0), ("+03:07", 1)])
 def test_a_default_that_differs_from_the_machine_gets_a_notice(tmp_path, zone, count):
     notices = loaded(tmp_path, as_yaml({"time_zone": zone}, has_default_zone=True)).notices
-    assert count == sum("delete the comment above it" in notice for notice in notices)
+    assert count == sum("set http_time_zone" in notice for notice in notices)
