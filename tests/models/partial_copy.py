@@ -4,6 +4,8 @@ Two replicas apply one log of writes and deletions to a series with three timest
 likes, so their files, versions and numbers of deletions differ. Then one takes the state of the other, which may be
 ahead of it or behind it. A checksum is the set of visible points itself, so the model has no collisions.
 
+The receiver may have lost its catalog. It then has only the files of its directory, in an order that may be wrong.
+
 The search looks for a replica whose points are not those of the log at its index.
 """
 
@@ -20,6 +22,7 @@ RULES = {
     "raises_clean": "no deletion of the receiver affects a fetched file",
     "clips_deletions": "no deletion of the source affects a kept file, unless a checksum has confirmed that",
     "confirms_missed": "deletions that the receiver has missed are applied only if the checksums are equal then",
+    "confirms_found": "files that no catalog names are kept only if their checksums are equal, like all others",
     "greatest_version": "the next flush gets a version above those of both replicas",
     "one_switch": "all ranges and the index change at once",
 }
@@ -106,6 +109,14 @@ def merged(replica):
     return replica._replace(files=(File(version, replica.next_deletion - 1, points),) if points else (), deletions=())
 
 
+def without_catalog(replica):
+    """The deletions are lost. The result of an unfinished merge may lie beside its sources."""
+    leftovers = merged(replica).files if replica.files else ()
+    for found in (replica.files, replica.files[::-1], replica.files + leftovers):
+        files = tuple(File(version, 0, file.points) for version, file in enumerate(found, 1))
+        yield Replica(files=files, next_version=len(files) + 1)
+
+
 def ranges_of(files):
     """The first and last time of each set of files whose times overlap."""
     ranges = []
@@ -149,6 +160,9 @@ class Model:
                 for damaged in (None, *state.receiver.files):
                     copy = self._copied(state.receiver, state.source, damaged)
                     yield f"a copy, with damage in {damaged}", State(state.log, Replica(), copy, "copied")
+                for found in without_catalog(state.receiver):
+                    copy = self._copied(found, state.source, None, is_trusted="confirms_found" not in self.rules)
+                    yield f"a copy to the files {found.files}", State(state.log, Replica(), copy, "copied")
 
     @staticmethod
     def _jobs(replica, log):
@@ -160,7 +174,7 @@ class Model:
     def _checksum(self, files, deletions):
         return visible(files, deletions if "key_has_deletions" in self.rules else ())
 
-    def _copied(self, own, source, damaged):
+    def _copied(self, own, source, damaged, *, is_trusted=False):
         shift = own.next_deletion - 1
         missed = [each._replace(number=each.number + shift) for each in source.deletions]
         ranges = ranges_of(own.files + source.files)
@@ -174,7 +188,8 @@ class Model:
             wanted = self._checksum(theirs, source.deletions)
             clipped = [each._replace(first=max(first, each.first), last=min(last, each.last)) for each in missed]
             after_missed = self._checksum(ours, [*own.deletions, *missed])
-            if damaged not in ours and self._is_equal(self._checksum(ours, own.deletions), wanted, first, last):
+            is_equal = self._is_equal(self._checksum(ours, own.deletions), wanted, first, last)
+            if damaged not in ours and (is_equal or (is_trusted and ours)):
                 files += ours
             elif damaged not in ours and missed and (after_missed == wanted or "confirms_missed" not in self.rules):
                 files += ours

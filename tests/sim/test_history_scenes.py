@@ -60,6 +60,22 @@ def test_a_damaged_file_is_repaired_without_the_others(is_off):
     assert node.disk.exists(f"damaged/{path}") is not is_off
 
 
+@pytest.mark.parametrize("prefix", ["manifest", "files-"])
+def test_a_catalog_that_is_damaged_at_a_start_is_repaired_without_the_data_files(prefix):
+    scene = with_history()
+    scene.run_ms(5_000)
+    node = scene.nodes[1]
+    (member,) = scene.replicas_at(node)
+    scene.crash(node)
+    path = min(path for path in node.disk.files() if path.startswith(f"data/{member.group}/{prefix}"))
+    node.disk.flip(path, node.disk.size(path) // 2)
+    with scene.counting_reads() as served:
+        node.start()
+        scene.until(lambda: node.disk.exists(f"damaged/{path}") and scene.is_undamaged())
+        scene.compare_all_replicas()
+    assert 0 == served.bytes
+
+
 @pytest.mark.long
 def test_settled_history_gets_its_checksums_before_a_copy_needs_them(monkeypatch):
     scene = with_history()

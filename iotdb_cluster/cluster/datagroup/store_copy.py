@@ -120,7 +120,9 @@ class StoreCopy:
         offered = {database.path: database for database in self._offer.manifest.databases}
         holdings: dict[str, list[Holding]] = {path: [] for path in offered}
         for database in own.databases:
-            if database.path in offered and database.generation == offered[database.path].generation:
+            if database.path not in offered:
+                continue
+            if database.generation == offered[database.path].generation or not history.knows_generations:
                 holdings[database.path].append(self._holding(database, own, self._checksums[database.path]))
         for record in self._staging.from_other_sources(None if source is None else source.identifier):
             for database in record.databases:

@@ -1,6 +1,6 @@
 """The points and series of one data group, in memory and on disk."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 import pyarrow as pa
 
@@ -10,6 +10,7 @@ from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.jobs.opening import (
+    catalog_from_footers,
     damage_at_start,
     open_catalog,
     surviving_catalog,
@@ -62,13 +63,25 @@ class GroupStore(StoreJobs):
         return store
 
     @classmethod
-    def open_damaged(cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
+    def open_damaged(
+        cls,
+        disk: Disk,
+        directory: str,
+        settings: StoreSettings,
+        submit: Submit,
+        at_least: LogIndex = 0,
+        on_read: Callable[[int], None] = lambda size: None,
+    ) -> "GroupStore":
         """Open a store that `open` has refused, for its repair. It serves only `snapshot` and `install`.
 
-        It has the files that its catalog names, or none if that is damaged. Open the directory again after the install.
+        It has the files that its catalog names. If that is lost, it reads all data files of the directory, and calls
+        `on_read` with the size of each. It removes no file: open the directory again after the install.
         """
         place = StoreDirectory(disk, directory, settings)
-        store = cls(disk, directory, settings, submit, surviving_catalog(place))
+        surviving = surviving_catalog(place, at_least)
+        store = cls(disk, directory, settings, submit, surviving or catalog_from_footers(place, on_read))
+        store.history.knows_generations = surviving is not None
+        store._place.empty_directories.close()
         store._place.health.damaged.update(damage_at_start(place, store._catalog))
         return store
 

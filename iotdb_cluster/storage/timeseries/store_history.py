@@ -79,6 +79,8 @@ class StoreHistory:
         self._state = state
         self._unpin = unpin
         self.cache = ChecksumCache(place.disk, place.directory)
+        self.knows_generations = True
+        """False if the store has lost its catalog. No data file names the generation of its database."""
         self._copies: list[object] = []
 
     @property

@@ -6,7 +6,7 @@ from functools import partial
 from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta
 from iotdb_cluster.apps.backup.rescue.directory import NodeDirectory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, rows_of_file, timestamp_text
-from iotdb_cluster.apps.backup.rescue.footers import FoundFile, describe_file, manifest_of, with_series_of_files
+from iotdb_cluster.apps.backup.rescue.footers import with_series_of_files
 from iotdb_cluster.apps.backup.rescue.lenient_replay import LenientReplay
 from iotdb_cluster.apps.backup.rescue.logged_writes import written_times
 from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import BOOTSTRAP_ID, 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, damaged_files, data_files_in, without_files
+from iotdb_cluster.storage.timeseries.jobs.found_files import FoundFile, describe_file, manifest_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, decode_schema, load_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree

@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.backup.rescue.directory import NodeDirectory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
-from iotdb_cluster.apps.backup.rescue.footers import describe_file
 from iotdb_cluster.apps.backup.rescue.logged_writes import written_times
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory, stored_image
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
@@ -17,6 +16,7 @@ from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import HASH_SEED
 from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.storage.timeseries.jobs.check import data_files_in
+from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import BEFORE_FIRST, CLUSTER_ID_BYTES, META_GROUP, Node, NodeId

@@ -7,6 +7,7 @@ pulled. One that could not does not vote, acknowledge or serve until then.
 
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,7 +17,13 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs.file_checks import checked_blocks
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
-from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
+from iotdb_cluster.cluster.controllers.startup.group_maker import (
+    GroupMaker,
+    committed_in,
+    last_dropped,
+    log_of,
+    store_directory,
+)
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
@@ -33,6 +40,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.status.report import SnapshotReport
 
 log = structlog.get_logger()
 
@@ -67,18 +75,23 @@ CLOSE_POLL_MS = 50
 class DamagedGroup:
     """A group to be repaired. `recovered` is its log; None while its replica is in use.
 
-    `store` is the one of a replica that was in use until now.
+    `store` is the one of a replica that was in use until now. Otherwise `damaged_store` has what is left of its files.
     """
 
     damage: Corruption
     recovered: RecoveredGroup | None
     store: GroupStore | None = None
+    damaged_store: GroupStore | None = None
     attempts: int = 0
     retry_at_ms: int = 0
 
 
 class NotClosed(Busy):
     """The files are here, but the replica can't be closed now. The same files may do at the next attempt."""
+
+
+class _Stopped(Exception):
+    """The node stops."""
 
 
 class RepairController:
@@ -140,7 +153,8 @@ class RepairController:
                 start_files_at_ms = clock.now_ms()
             await self._start_files.rewrite()
             self._look_for_damage(end)
-            await self._repair_all()
+            with suppress(_Stopped):
+                await self._repair_all(end)
             await self.history.step(lambda: end.done)
             is_reading = next(blocks, False)
             # A repair keeps the files in which nobody has found damage, and a disk seldom damages only one.
@@ -176,19 +190,19 @@ class RepairController:
                 self._hopeless.add(damage.path)
                 log.error("data_file_damaged", group=member.group, damage=str(damage), reads="fail if they need it")
 
-    async def _repair_all(self) -> None:
+    async def _repair_all(self, end: Pending[None]) -> None:
         clock = self._context.clock
         for group in sorted(self._damaged):
             damaged = self._damaged[group]
             if clock.now_ms() < damaged.retry_at_ms:
                 continue
-            if await self._repair_from_any(group, damaged):
+            if await self._repair_from_any(group, damaged, end):
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
             else:
                 damaged.retry_at_ms = clock.now_ms() + backoff_ms(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
                 damaged.attempts += 1
 
-    async def _repair_from_any(self, group: GroupId, damaged: DamagedGroup) -> bool:
+    async def _repair_from_any(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> bool:
         """Ask one member after the other. True if the group is no longer damaged."""
         if damaged.recovered is not None:
             membership = log_of(damaged.recovered).membership
@@ -201,6 +215,7 @@ class RepairController:
             source = self._context.address_book.find(identifier)
             if source is None:
                 continue
+            self._open_damaged_store(group, damaged, end)
             try:
                 await self._repair(source, group)
             except RequestError as error:
@@ -210,6 +225,25 @@ class RepairController:
             if group not in self._damaged:
                 return True
         return False
+
+    def _open_damaged_store(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
+        """Open the files of a replica that could not start, once for all attempts. Raise `_Stopped`.
+
+        Without a catalog, that reads all files. An offer would end meanwhile, so this comes first.
+        """
+        if damaged.recovered is None or damaged.store is not None or damaged.damaged_store is not None:
+            return
+        read_bytes = 0
+
+        def on_read(size: int) -> None:
+            nonlocal read_bytes
+            read_bytes += size
+            self._maker.hooks.receiver.note_copy(group, SnapshotReport(0, compared_bytes=read_bytes))
+            if end.done:
+                raise _Stopped
+
+        at_least = last_dropped(damaged.recovered.snapshot)
+        damaged.damaged_store = self._maker.open_damaged_store(store_directory(NodeId(group)), at_least, on_read)
 
     async def _repair(self, source: Node, group: GroupId) -> None:
         """Fetch and check all files that differ before replacing any. After a crash, the repair goes on with them."""
@@ -225,6 +259,8 @@ class RepairController:
         async with StoreCopy(context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report).staged() as result:
             await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
             await self._close_replica(group, covered)
+            # The directory changes from here on, so a further attempt must open it again.
+            self._damaged[group].damaged_store = None
             self._set_aside(self._damaged[group].damage.path)
             store.install(result.manifest, result.staged)
         if self._damaged[group].store is None:
@@ -256,9 +292,10 @@ class RepairController:
         member, damaged = self._groups.get(group), self._damaged[group]
         if member is not None:
             return member.store
-        if damaged.recovered is None:
+        store = damaged.store or damaged.damaged_store
+        if store is None:
             raise UnknownGroup("this node has left the group")
-        return damaged.store or self._maker.open_damaged_store(store_directory(NodeId(group)))
+        return store
 
     async def _check_source(self, source: Node, group: GroupId) -> None:
         """Raise a `RequestError` if the source has lost committed entries. Its files would replace them in this log."""

@@ -129,8 +129,9 @@ class GroupMaker:
     def open_store(self, directory: str, at_least: LogIndex = 0) -> GroupStore:
         return GroupStore.open(self.context.disk, directory, self._settings_of_stores(), self.context.submit, at_least)
 
-    def open_damaged_store(self, directory: str) -> GroupStore:
-        return GroupStore.open_damaged(self.context.disk, directory, self._settings_of_stores(), self.context.submit)
+    def open_damaged_store(self, directory: str, at_least: LogIndex, on_read: Callable[[int], None]) -> GroupStore:
+        disk, submit = self.context.disk, self.context.submit
+        return GroupStore.open_damaged(disk, directory, self._settings_of_stores(), submit, at_least, on_read)
 
     def _settings_of_stores(self) -> StoreSettings:
         bootstrap = self.bootstrap()

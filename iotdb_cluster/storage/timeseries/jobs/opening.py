@@ -1,19 +1,29 @@
 """What a start reads of a store: the catalog, the list of its directory, and the footers of the latest files."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from itertools import islice
+
+import structlog
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.jobs.check import current_list, data_files_in, file_number
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import migrate
+from iotdb_cluster.storage.timeseries.jobs.found_files import FoundFile, describe_file, manifest_of
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
+from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
+from iotdb_cluster.storage.timeseries.jobs.move_staging import recorded_moves
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
-from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.catalog import PAGE_PREFIX, Catalog
+from iotdb_cluster.storage.timeseries.parquet.footer_check import check_footer
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess, verified_index
 from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
-from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX
+from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex
+
+log = structlog.get_logger()
 
 
 def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
@@ -60,17 +70,49 @@ def _latest_files(catalog: Catalog, count: int) -> list[DataFile]:
     return latest[:count]
 
 
-def surviving_catalog(place: StoreDirectory) -> Catalog:
-    """What a damaged store says about its files. It may be outdated, so it must not decide which files are removed."""
-    disk, directory = place.disk, place.directory
+def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | None:
+    """What a damaged store says about its files. None if that list is damaged, missing or known to be outdated.
+
+    Even so it may be outdated, so it must not decide which files are removed.
+    """
+    if not place.disk.exists(f"{place.directory}/{MANIFEST_FILE}"):
+        return None
     try:
-        stored = load_stored(disk, directory, place.settings)
+        stored = current_list(place.disk, place.directory, place.settings, at_least)
     except Corruption:
-        stored = None
-    if stored is None or (isinstance(stored, Manifest) and stored.version != MANIFEST_VERSION):
-        stored = Manifest()
-    catalog = Catalog.of(stored, place.settings) if isinstance(stored, Manifest) else stored
-    last_file = max(map(file_number, data_files_in(disk, directory)), default=0)
+        return None
+    if isinstance(stored, Manifest):
+        stored = Catalog.of(stored if stored.version == MANIFEST_VERSION else Manifest(), place.settings)
+    return _with_unused_names(place, stored)
+
+
+def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) -> Catalog:
+    """A catalog with the intact data files of the directory. It reads them all, and passes each size to `on_read`.
+
+    It has no deletions, and may have the leftovers of jobs. So only checksums can tell which of its periods are right.
+    """
+    disk, directory = place.disk, place.directory
+    # An install may still add the files of a recorded move, and no catalog may name a file twice.
+    moves = set(recorded_moves(disk, directory))
+    paths = [path for path in data_files_in(disk, directory) if move_of(path.rpartition("/")[2]) not in moves]
+    intact: list[FoundFile] = []
+    for path in paths:
+        try:
+            found = describe_file(disk, directory, path)
+            check_footer(disk, directory, found.file)
+        except Corruption as damage:
+            log.warning("data_file_not_kept", damage=str(damage))
+            continue
+        intact.append(found)
+        on_read(found.file.size)
+    return _with_unused_names(place, Catalog.of(manifest_of(intact, (), BEFORE_FIRST), place.settings))
+
+
+def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:
+    """An install must overwrite no data file, page or schema file. A rescue may need them until it is durable."""
+    disk, directory = place.disk, place.directory
+    others = [name.removeprefix(PAGE_PREFIX).removeprefix(SCHEMA_PREFIX) for name in disk.list_directory(directory)]
+    last_file = max(map(file_number, [*data_files_in(disk, directory), *others]), default=0)
     return replace(catalog, root=replace(catalog.root, next_file=max(catalog.root.next_file, last_file + 1)))
 
 

@@ -24,6 +24,7 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, digits_for, distinct_if_few, split
+from iotdb_cluster.storage.timeseries.parquet.fills import fill_patterns, points_of
 from iotdb_cluster.storage.timeseries.parquet.format import (
     NOT_SCALED,
     STATISTICS_KEY,
@@ -116,6 +117,11 @@ class Checksums:
     @property
     def blocks(self) -> tuple[int, ...]:
         return tuple(self._blocks)
+
+    def digest(self, rows: int, min_time: int, max_time: int) -> bytes:
+        """The digest of a complete file. A hash of all its bytes would take half as long as the rest of its flush."""
+        content = repr((rows, min_time, max_time, self.size, self.blocks)).encode()
+        return hashlib.md5(content, usedforsecurity=False).digest()
 
 
 def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
@@ -257,7 +263,7 @@ class _Writer:
             self._devices.pop()
         first = len(self._devices)
         self._devices += rows.devices
-        points = self._points_of(rows)
+        points = points_of(rows, self._plan.signature, is_sparse_file=self.IS_SPARSE)
         self._parts.append(self._parts_of(rows, first, points))
         self._groups.append(len(rows))
         self._statistics.add(rows)
@@ -309,37 +315,11 @@ class _Writer:
         parts[:, 5] = self._fill_of(rows, points)
         return parts
 
-    def _points_of(self, rows: DeviceRows) -> Positions | None:
-        """The points of each measurement and device. None if each row has all measurements."""
-        if rows.points == len(rows) * len(self._plan.signature):
-            return None
-        if self.IS_SPARSE and isinstance(rows.columns, SparseColumns):
-            return self._points_of_cells(rows, rows.columns)
-        bounds = np.append(0, rows.ends)
-        before = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
-        for at, column in enumerate(map(rows.columns.get, self._plan.signature)):
-            if column is not None:
-                before[at] = column.values_before(bounds)
-        points: Positions = np.diff(before)
-        return points
-
-    def _points_of_cells(self, rows: DeviceRows, columns: SparseColumns) -> Positions:
-        """Like `_points_of`, without array operations for each of thousands of measurements."""
-        signature, devices = self._plan.signature, len(rows.devices)
-        points = np.zeros(len(signature) * devices, np.intp)
-        for data_type, cells in columns.cells.items():
-            places = {name: at for at, (name, of) in enumerate(signature) if of is data_type}
-            series = cells.columns_in(places).astype(np.intp) * devices + rows.ends.searchsorted(cells.rows, "right")
-            filled, counts = np.unique(series, return_counts=True)
-            points[filled] = counts
-        return points.reshape(len(signature), devices)
-
     def _fill_of(self, rows: DeviceRows, points: Positions | None) -> int | list[int]:
         """The position of each device's fill pattern."""
         if points is None:
             return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
-        fills = np.select([points == 0, points < rows.counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
-        return [self._fills.setdefault(each.tobytes().decode(), len(self._fills)) for each in fills.T.astype(np.uint8)]
+        return [self._fills.setdefault(pattern, len(self._fills)) for pattern in fill_patterns(rows, points)]
 
     def _repeating(self, rows: DeviceRows) -> frozenset[str]:
         """The columns that get a dictionary."""
@@ -377,8 +357,6 @@ class _Writer:
         self._disk.rename(plan.path + TEMPORARY_SUFFIX, plan.path)
         rows, first, last = sum(self._groups), int(parts[:, 3].min()), int(parts[:, 4].max())
         checks = self._checks
-        # A hash of the whole file would take half as long as the rest of its flushing.
-        content = repr((rows, first, last, checks.size, checks.blocks)).encode()
         flushed = DataFile(
             name=plan.name,
             database=plan.database,
@@ -388,7 +366,7 @@ class _Writer:
             min_time=first,
             max_time=last,
             size=checks.size,
-            digest=hashlib.md5(content, usedforsecurity=False).digest(),
+            digest=checks.digest(rows, first, last),
             block_checks=checks.blocks,
         )
         return flushed, index
@@ -438,7 +416,7 @@ def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:
 
 
 def _points_per_series(rows: DeviceRows, points: Positions | None) -> Positions:
-    """For each device, the average points of the series that have some. `points` is the result of `_points_of`."""
+    """For each device, the average points of the series that have some. `points` is the result of `points_of`."""
     if points is None:
         return rows.counts.astype(np.int64)
     average: Positions = points.sum(axis=0) // np.maximum(1, np.count_nonzero(points, axis=0))
