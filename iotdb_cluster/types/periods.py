@@ -105,3 +105,8 @@ def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Ot
         ours = tuple(own[at] for at in places if at < len(own))
         theirs = tuple(other[at - len(own)] for at in places if at >= len(own))
         yield Pair(first, last, ours, theirs)
+
+
+def overlapping(ranges: Sequence[Own], others: Sequence[TimeRange]) -> list[Own]:
+    """The ranges that overlap one of `others`. They must have no common time among themselves."""
+    return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]

@@ -91,11 +91,19 @@ def test_settled_history_gets_its_checksums_before_a_copy_needs_them(monkeypatch
 
 
 @pytest.mark.long
-def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both():
+def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both(monkeypatch):
+    """The replica that differs does not compare by itself before its copy."""
     scene = with_history()
     scene.may_replicas_differ = True
     operator, node = Operator(scene), scene.nodes[2]
     (member,) = scene.replicas_at(node)
+    compare = history_checks.HistoryChecks._compare
+
+    async def compare_others(checks, replica_member, *rest):
+        if replica_member is not member:
+            await compare(checks, replica_member, *rest)
+
+    monkeypatch.setattr(history_checks.HistoryChecks, "_compare", compare_others)
     member.store.apply(member.applied, InsertPlan(2 * DAY_MS, DEVICES[0], ("v",), ("'flipped in memory'",)))
     scene.write_days(1)
     scene.sql("FLUSH")
@@ -103,7 +111,6 @@ def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both():
     assert {"replicas_differ"} == operator.faults_seen
     assert f"different points of {DATABASE}" in operator.messages
 
-    scene.until(lambda: bool(node.node.report().differences))
     scene.crash(node)
     scene.write_until_the_log_is_dropped()
     node.start()

@@ -1,9 +1,12 @@
 """The bytes of `Feature.PERIOD_CHECKSUMS`. Replicas of different releases compare checksums, so they never change."""
 
+import zlib
+
 import pytest
 
 from iotdb_cluster.protocol.payloads.periods import (
     Detail,
+    DisputedTimes,
     ListedPeriod,
     OfferHead,
     PeriodsPage,
@@ -16,9 +19,11 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.columns.blocks import rows_of
 from iotdb_cluster.storage.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.schema import DataType
@@ -38,6 +43,10 @@ MESSAGES = {
         "0000000000000004ffffffffffffffff00020002010b0003000000016600"
     ),
     PresentRequest("d", -1, 2): "0b000100000001640a0002ffffffffffffffff0a0003000000000000000200",
+    PresentRequest("d", -1, 2, (DisputedTimes(3, 4),)): (
+        "0b000100000001640a0002ffffffffffffffff0a00030000000000000002"
+        "0f00040c000000010a000100000000000000030a000200000000000000040000"
+    ),
     PresentPage(1, 2, ()): "0a000100000000000000010a000200000000000000020f00030c0000000000",
 }
 
@@ -69,6 +78,13 @@ def saved_checksums():
 
 def test_a_saved_checksum_keeps_its_key_and_its_bytes():
     assert "028220b114fc5a976e02818c44ee6d2001000000000000000200000000000000f82bcaaa" == saved_checksums().hex()
+
+
+def test_disputes_keep_their_bytes():
+    disk = MemoryDisk()
+    Disputes(disk, "data/7").add("root.sg", [Span(-1, 2)])
+    body = b'{"root.sg": [[-1, 2]]}'
+    assert zlib.crc32(body).to_bytes(4, "little") + body == disk.read("data/7/disputes")
 
 
 def test_recent_deletions_are_stored_from_format_9_on():

@@ -33,7 +33,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, D
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
-from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.periods import Checksum, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 
 log = structlog.get_logger()
@@ -147,7 +147,7 @@ class StoreCopy:
 
     async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> None:
         """Make the files durable and verified that the store lacks."""
-        context, source, fetched = self._context, self._offer.node, plan.fetched
+        source, fetched = self._offer.node, plan.fetched
         self._staging.remove_all_but(in_staging)
         total_bytes = sum(file.size for file in fetched)
         missing_bytes = self._staging.missing_bytes(fetched)
@@ -158,10 +158,14 @@ class StoreCopy:
             for period, checksum in periods:
                 if checksum is not None:
                     self._checksums[path].remember(period, checksum)
+        if source is not None and fetched:
+            await self._pull(source, plan, fetched, space_limit)
+        # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             await self._keep_aside(file, space_limit)
-        if source is None or not fetched:
-            return
+
+    async def _pull(self, source: Node, plan: CopyPlan, fetched: Sequence[DataFile], space_limit: SpaceLimit) -> None:
+        context = self._context
         self._staging.note_source(source.identifier, plan.manifest, fetched)
         rate_limit = RateLimit(context.clock, context.settings.slot_move_mb_per_second)
         for file in fetched:
@@ -191,12 +195,14 @@ class StoreCopy:
     def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
         """The intact files that the copy replaces, although a comparison has found that replicas disagree on them."""
         kept = {file.directory_path for file in after.files}
+        disputes = self._store.history.disputes.by_database()
         for database in own.databases:
             checksums = self._checksums.get(database.path)
-            for period in periods_of(database.files, ()):
+            if checksums is None or database.path not in disputes:
+                continue
+            for period in overlapping(list(periods_of(database.files, ())), disputes[database.path]):
                 replaced = [file for file in period.files if file.directory_path not in kept]
-                if replaced and checksums is not None and checksums.is_disputed(period):
-                    yield from (file for file in replaced if file.directory_path not in checksums.damaged)
+                yield from (file for file in replaced if file.directory_path not in checksums.damaged)
 
     async def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
         """Nobody knows which replica is right, so this one's points must survive the copy."""

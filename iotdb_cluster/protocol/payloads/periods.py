@@ -9,6 +9,7 @@ from typing import Annotated, TypeVar
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import read_record
+from iotdb_cluster.types.backlog import SPANS_MAX, Span
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 
 R = TypeVar("R")
@@ -83,12 +84,26 @@ class PeriodsPage:
 
 
 @dataclass(frozen=True, slots=True)
+class DisputedTimes:
+    first: Annotated[int, 1]
+    last: Annotated[int, 2]
+
+
+@dataclass(frozen=True, slots=True)
 class PresentRequest:
     """Asks a replica for the periods of a database from a time on, once it has applied the entry `at_least`."""
 
     database: Annotated[str, 1]
     first: Annotated[int, 2]
     at_least: Annotated[int, 3]
+    disputed: Annotated[tuple[DisputedTimes, ...], 4] = ()
+    """The caller has found other points at these times. The replica saves that before it responds."""
+
+    def disputed_spans(self) -> list[Span]:
+        """Raise `MalformedInput`."""
+        if len(self.disputed) > SPANS_MAX or any(times.first > times.last for times in self.disputed):
+            raise MalformedInput("a comparison disputes too many time ranges, or an impossible one")
+        return [Span(times.first, times.last) for times in self.disputed]
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
+from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
@@ -79,6 +80,7 @@ class StoreHistory:
         self._state = state
         self._unpin = unpin
         self.cache = ChecksumCache(place.disk, place.directory)
+        self.disputes = Disputes(place.disk, place.directory)
         self.knows_generations = True
         """False if the store has lost its catalog. No data file names the generation of its database."""
         self._copies: list[object] = []
@@ -136,3 +138,4 @@ class StoreHistory:
 
     def close(self) -> None:
         self.cache.close()
+        self.disputes.close()

@@ -18,6 +18,7 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
@@ -371,11 +372,27 @@ def test_files_on_which_replicas_disagree_are_kept_aside():
     follower.write(day(3, value=2))
     follower.flush()
     disputed = list(periods_of(files_of(follower), ()))[1]
-    follower.store.history.checksums_of("root.sg", follower.store._widened).note_dispute(disputed)
-    follower.store.history.cache.save(1 << 20)
+    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
     follower.reopen()
     assert [2, 3] == absence.catch_up()
     assert sorted(file.name for file in disputed.files) == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
+
+
+def test_a_dispute_that_is_named_while_files_are_pulled_counts():
+    absence = Absence(disk=SimDisk(Random(1)))
+    follower = absence.follower
+    absence.miss(day(3, value=2))
+    disputed = files_of(follower)[1]
+    source = Source(absence.leader.store, absence.leader.disk)
+    read_file = source.read_file
+
+    async def read_after_dispute(*arguments):
+        follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+        return await read_file(*arguments)
+
+    source.read_file = read_after_dispute
+    copy(source, follower.store, follower.disk)
+    assert [disputed.name] == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
 
 
 # -- offers that are not what they should be

@@ -4,21 +4,23 @@ A copy computes a checksum that it needs and lacks. So nothing depends on this w
 the time until replicas that differ show in `status` (docs/internals/storage.md, "Periods and their checksums").
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import product
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup.comparison import Difference, differences_from, note_disputes
+from iotdb_cluster.cluster.datagroup.comparison import Comparison, Difference, compare_with
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Busy, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.periods import overlapping
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.status.report import DifferenceReport
 
@@ -37,8 +39,6 @@ FIRST_COMPARISON_MS = 900_000
 """The time from a start to the first comparison, and from one that has found a difference or has failed to the next."""
 
 COMPARE_AGAIN_MS = 6 * 3_600_000
-
-LOGGED_RANGES = 10
 
 KEYS_PER_FILE = 8
 """With more saved checksums than this for each data file, most of them belong to files that are gone."""
@@ -100,6 +100,8 @@ class HistoryChecks:
         }
         for member, replica in self._replicas.items():
             history = member.store.history
+            if history.disputes.by_database():
+                replica.compare_at_ms = min(replica.compare_at_ms, compare_at_ms)
             present = [database for path in member.store.databases() if (database := history.present(path))]
             known = replica.databases
             replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
@@ -159,6 +161,8 @@ class HistoryChecks:
         identifiers, databases = self._peers_of(member), member.store.databases()
         known = replica.differences
         found = {key: earlier for key, earlier in known.items() if key[0] in identifiers and key[1] in databases}
+        disputes = member.store.history.disputes.by_database()
+        comparisons: dict[tuple[NodeId, str], Comparison] = {}
         unreachable: set[NodeId] = set()
         is_complete = True
         for identifier, database in product(identifiers, databases):
@@ -166,7 +170,7 @@ class HistoryChecks:
             if peer is None or identifier in unreachable or is_stopping():
                 continue
             try:
-                differences = await differences_from(peer, member, database, known.get((identifier, database), ()))
+                comparison = await compare_with(peer, member, database, known.get((identifier, database), ()))
             except RequestError as error:
                 # `status` shows a member that is off or behind.
                 log.debug("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
@@ -175,18 +179,20 @@ class HistoryChecks:
                     unreachable.add(identifier)
                 continue
             found.pop((identifier, database), None)
-            if differences:
-                found[identifier, database] = differences
-            if differences and (identifier, database) not in known:
-                ranges = [(each.first, each.last) for each in differences[:LOGGED_RANGES]]
-                log.error("replicas_differ", group=member.group, peer=str(peer), database=database, times=ranges)
+            comparisons[identifier, database] = comparison
+            if comparison.differences:
+                found[identifier, database] = comparison.differences
         replica.differences = found
         pause_ms = COMPARE_AGAIN_MS if is_complete and not found else FIRST_COMPARISON_MS
         replica.compare_at_ms = self._context.clock.now_ms() + pause_ms
-        if found and not member.is_closed:
-            for (_, database), differences in found.items():
-                note_disputes(member, database, differences)
-            member.store.history.cache.save(member.room.copy_room_bytes())
+        for database, spans in disputes.items():
+            are_equal = all(_shows_equal(comparisons.get((peer, database)), spans) for peer in identifiers)
+            if (are_equal or database not in databases) and not member.is_closed:
+                member.store.history.disputes.end(database, spans)
+
+
+def _shows_equal(comparison: Comparison | None, spans: Sequence[Span]) -> bool:
+    return comparison is not None and not comparison.differences and not overlapping(spans, comparison.skipped)
 
 
 def _report(member: DataGroupMember, peer: NodeId, database: str, differences: list[Difference]) -> DifferenceReport:

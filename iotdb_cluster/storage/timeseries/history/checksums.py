@@ -69,7 +69,7 @@ class PeriodChecksums:
     def keys(self, period: Period) -> set[bytes]:
         """The keys of the cache that are worth keeping for a period."""
         whole = replace(period, deletions=())
-        return {period.key(self.conversions), whole.key(self.conversions), period.key(b""), _dispute_key(period)}
+        return {period.key(self.conversions), whole.key(self.conversions), period.key(b"")}
 
     def known(self, period: Period) -> Checksum | None:
         """The checksum, if it was computed before. This reads no data file."""
@@ -78,13 +78,6 @@ class PeriodChecksums:
     def remember(self, period: Period, checksum: Checksum) -> None:
         """Take the checksum of the replica whose files and deletions these are."""
         self._cache.put(period.key(self.conversions), checksum)
-
-    def note_dispute(self, period: Period) -> None:
-        """Another replica has other points at these times. This is remembered until the files change."""
-        self._cache.put(_dispute_key(period), Checksum())
-
-    def is_disputed(self, period: Period) -> bool:
-        return self._cache.get(_dispute_key(period)) is not None
 
     def computed(self, period: Period, check_stop: Callable[[], None] = lambda: None) -> Checksum:
         """Read the period unless its checksum is known. Raise `FileDamaged`, or what `check_stop` raises."""
@@ -169,10 +162,6 @@ class PeriodChecksums:
         except Corruption as damage:
             self._place.health.damaged[file.directory_path] = damage
             raise FileDamaged(f"{damage.path} is damaged: {damage.what}") from damage
-
-
-def _dispute_key(period: Period) -> bytes:
-    return replace(period, deletions=()).key(b"disputed")
 
 
 def _digest_of(conversions: dict[str, WideKeys]) -> bytes:

@@ -16,6 +16,11 @@ STAGED_DIRECTORY = "staged"
 CHECKSUMS_FILE = "checksums"
 """See `history/checksum_cache.py`."""
 
+DISPUTES_FILE = "disputes"
+"""See `history/disputes.py`."""
+
+_FIXED_NAMES = (MANIFEST_FILE, CHECKSUMS_FILE, DISPUTES_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, SUMMARIES_DIRECTORY)
+
 
 def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Iterable[str] = ()) -> None:
     """Remove all files and directories that neither the manifest nor a running move needs.
@@ -24,7 +29,7 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
     """
     named = {*manifest.paths, *more}
     kept_directories = {database.path for database in manifest.databases}
-    kept_names = {MANIFEST_FILE, CHECKSUMS_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, SUMMARIES_DIRECTORY, *named}
+    kept_names = {*_FIXED_NAMES, *named}
     moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)
     for name in disk.list_directory(directory):
         if name in kept_names:
