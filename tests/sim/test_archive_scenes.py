@@ -1,5 +1,6 @@
 """A leader keeps the entries for a follower that is off in its archive, while that is cheaper than a snapshot."""
 
+import re
 from dataclasses import replace
 from random import Random
 
@@ -13,6 +14,7 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.moving_scene import MovingScene
+from tests.sim.test_health_scenes import Operator
 
 pytestmark = pytest.mark.slow
 
@@ -87,6 +89,24 @@ def test_a_follower_gets_far_more_entries_than_memory_keeps_and_the_archive_goes
     scene.come_back()
     assert [] == snapshots
     assert [] == scene.archived()
+
+
+def test_status_shows_how_a_follower_advances_through_the_archive(snapshots):
+    scene = AbsenceScene().begin()
+    scene.miss(15 * IN_MEMORY)
+    operator, applied = Operator(scene), []
+    scene.leading.longest_job_ms = 2_000
+    scene.absent.start()
+
+    def has_advanced(problems):
+        found = re.search(r"has not caught up: it has applied (\d+) of \d+ entries of .*, wait\.", operator.messages)
+        applied.extend(map(int, found.groups() if found else ()))
+        return len(set(applied)) >= 3
+
+    operator.watch_until(has_advanced)
+    assert sorted(applied) == applied
+    assert {"replica_behind"} == operator.faults_seen
+    assert [] == snapshots
 
 
 def test_entries_that_outgrow_the_data_files_are_not_kept(snapshots):
