@@ -60,8 +60,8 @@ class PresentDatabase:
 
     def memory_spans(self) -> list[Span]:
         """Ascending spans with all times in memory. They leave out the longest gaps, so late rows hide little."""
-        blocks = [part if isinstance(part, MemoryBlock) else part.as_block() for part in self.memory]
-        times = np.unique(np.concatenate([np.zeros(0, TIME), *(block.rows.times.astype(TIME) for block in blocks)]))
+        of_parts = [part.rows.times if isinstance(part, MemoryBlock) else part.times for part in self.memory]
+        times = np.unique(np.concatenate([np.zeros(0, TIME), *of_parts], dtype=TIME))
         if not len(times):
             return []
         # Unsigned, because the difference of two times may exceed 63 bits.

@@ -6,10 +6,11 @@ than joining the blocks would have, they are joined for all readers.
 
 import struct
 from bisect import bisect_left, bisect_right
-from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
+from itertools import accumulate, chain, compress
 from operator import itemgetter
 from sys import intern
 from typing import NamedTuple
@@ -131,6 +132,10 @@ class WaitingRows(NamedTuple):
 
     rows: tuple[Row, ...]
     clean: int
+
+    @property
+    def times(self) -> Times:
+        return np.array([row[1] for row in self.rows], dtype=TIME)
 
     def as_block(self) -> MemoryBlock:
         return MemoryBlock(arrays_of_rows(self.rows), self.clean)
@@ -370,16 +375,26 @@ def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
     if all(row[2] is shape for row in rows):
         by_column = zip(shape.keys, zip(*(row[3] for row in rows), strict=True), strict=True)
         return {key: Column(array_of(values, key[1])) for key, values in by_column}
-    by_type: defaultdict[DataType, list[tuple[str, int, Value]]] = defaultdict(list)
-    for at, (_, _, shape, row) in enumerate(rows):
-        for (name, data_type), value in zip(shape.keys, row, strict=True):
-            by_type[data_type].append((name, at, value))
-    parts: list[tuple[DataType, Cells]] = []
-    for data_type, own in by_type.items():
-        names, places, values = zip(*own, strict=True)
-        each = np.arange(len(own), dtype=np.int32)
-        parts.append((data_type, Cells(tuple(map(intern, names)), np.array(places), each, array_of(values, data_type))))
-    columns = SparseColumns.of(len(rows), parts)
+    columns = SparseColumns.of(len(rows), _cells_by_type(rows))
     if is_sparse(columns.points, len(rows), len(columns)):
         return columns
     return {key: Column(column.values, column.valid) for key, column in columns.items()}
+
+
+def _cells_by_type(rows: Sequence[Row]) -> Iterator[tuple[DataType, Cells]]:
+    """This runs in a turn, for up to 200,000 values. An object for each would start long garbage collections."""
+    shapes = {id(row[2]): row[2] for row in rows}
+    keys = [key for shape in shapes.values() for key in shape.keys]
+    first_keys = dict(zip(shapes, accumulate([len(shape.keys) for shape in shapes.values()], initial=0), strict=False))
+    values = list(chain.from_iterable(map(itemgetter(3), rows)))
+    counts = np.array([len(row[3]) for row in rows])
+    row_of_value = np.arange(len(rows)).repeat(counts)
+    shifts = np.array([first_keys[id(row[2])] for row in rows]) - (counts.cumsum() - counts)
+    key_of_value = (np.arange(len(values)) + shifts[row_of_value]).astype(np.int32)
+    names = tuple([intern(name) for name, _ in keys])
+    types = [data_type for _, data_type in keys]
+    type_of_value = np.array(types)[key_of_value]
+    for data_type in dict.fromkeys(types):
+        is_own = type_of_value == data_type
+        own_values = array_of(list(compress(values, is_own.tolist())), data_type)
+        yield data_type, Cells(names, row_of_value[is_own], key_of_value[is_own], own_values)
