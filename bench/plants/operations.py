@@ -5,7 +5,7 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -61,7 +61,12 @@ def last_value_of_silent_series() -> Query:
 def daily_means(plant: Plant, days: int) -> Query:
     windows = f"GROUP BY ([{END_MS - days * DAY_MS}, {END_MS}), 1d)"
     sql = f"SELECT avg({plant.field_names(_DEVICE)[_FIELD]}) FROM {_device_path(plant)} {windows}"
-    return Query(sql, np.full(days, plant.values(_DEVICE)[_FIELD].mean()))
+    return Query(sql, np.full(days, _mean_of_series(plant)))
+
+
+@cache
+def _mean_of_series(plant: Plant) -> float:
+    return float(plant.values(_DEVICE)[_FIELD].mean())
 
 
 def count_of_all(plant: Plant, days: int) -> Query:
