@@ -154,6 +154,7 @@ OWN_FILES_RULES = {
     "seals_complete": "a member replaces its record of the sealed files only when all the new ones are there",
     "accepts_sealed": "a follower accepts an install only with sealed files",
     "seals_pulled": "a follower seals the files that it has pulled from its leader",
+    "keeps_record": "a seal has only the changes since the record of its move, so no later bulk replaces that record",
 }
 
 
@@ -176,6 +177,9 @@ class OwnFilesModel(Model):
         if "seals_complete" not in self.rules and state.move == "undecided":
             for number, member in enumerate(state.members):
                 yield f"{number} begins a pull", state.with_member(number, member._replace(pulled_last=SOURCES[0]))
+        if "keeps_record" not in self.rules and state.move == "undecided":
+            for number, member in enumerate(state.members):
+                yield f"{number} records a bulk", state.with_member(number, member._replace(pulled_last=None))
 
     def _replicate(self, state, leader, follower):
         common = sum(own == other for own, other in zip(follower.log, leader.log, strict=False))

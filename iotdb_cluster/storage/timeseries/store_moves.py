@@ -22,6 +22,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import (
     staged_name,
     translated,
 )
+from iotdb_cluster.storage.timeseries.jobs.move_seal import decode_seal
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
@@ -189,6 +190,7 @@ class StoreMoves:
         self._facts.pop(move, None)
         self._ended.add(move)
         MoveContent.decode.cache_clear()
+        decode_seal.cache_clear()
 
     def remover(self, manifest: Manifest, kept: Callable[[], set[str]]) -> Callable[[], None] | None:
         """A function that removes the files of moves whose end a durable manifest covers; None if there are none."""

@@ -415,6 +415,47 @@ def test_sealed_files_outlast_a_restart_and_end_with_their_move(source: Side, ta
     assert [] == target.disk.list_directory("data/2/moves")
 
 
+def bulk_and_rest(source: Side, target: Side) -> tuple[MoveContent, MoveContent]:
+    """The rest has one file more in `root.a`, one less in `root.b`, and other numbers of deletions."""
+    bulk = offered(source, "root.a", "root.b")
+    pull(source, target, bulk)
+    source.write(InsertPlan(50, "root.a.d", ("s",), ("50",)))
+    rest = offered(source, "root.a", "root.b")
+    first, second = rest.databases
+    renumbered = tuple(replace(file, clean=file.clean + 1) for file in second.files[1:])
+    return bulk, replace(rest, databases=(first, replace(second, files=renumbered)))
+
+
+def test_a_seal_names_only_the_files_that_the_bulk_lacks(source: Side, target: Side) -> None:
+    bulk, rest = bulk_and_rest(source, target)
+    staging = target.store.staging(MOVE)
+    staging.begin(rest, is_urgent=True)
+    staging.seal(rest)
+    assert (bulk, rest) == (staging.content(), staging.sealed())
+    assert [50] == [file.min_time for file in MoveContent.decode(target.disk.read(staging.sealed_path)).files]
+
+
+def test_a_bulk_after_the_seal_leaves_the_sealed_files_as_they_are(source: Side, target: Side) -> None:
+    _, rest = bulk_and_rest(source, target)
+    staging = target.store.staging(MOVE)
+    staging.seal(rest)
+    staging.begin(offered(source, "root.a"))
+    assert rest == staging.sealed()
+
+
+def test_a_seal_counts_only_with_its_own_record(source: Side, target: Side) -> None:
+    bulk, rest = bulk_and_rest(source, target)
+    staging = target.store.staging(MOVE)
+    staging.seal(rest)
+    first, second = bulk.databases
+    other = replace(bulk, databases=(replace(first, files=first.files[::-1]), second))
+    for record in (other.encode(), bulk.encode()[:-1]):
+        target.disk.write_durably(f"data/2/moves/{MOVE}", record)
+        assert staging.sealed() is None
+    staging.seal(rest)
+    assert rest == staging.sealed()
+
+
 def test_files_of_other_databases_do_not_stand_in_for_those_of_an_install(source: Side) -> None:
     one, both = offered(source, "root.a"), offered(source, "root.a", "root.b")
     assert both.without_files().with_files_of(one) is None

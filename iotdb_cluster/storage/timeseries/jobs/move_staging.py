@@ -4,6 +4,7 @@ A file is stored in the directory of its database. Its name contains the number 
 removes the files unless the record of the move, `moves/{number}`, exists.
 
 `moves/{number}.sealed` names a complete set of files from behind the fence. An install that names no files takes these.
+It has only the changes since the record (`move_seal.py`), so the record never changes while a seal depends on it.
 """
 
 from dataclasses import dataclass, field
@@ -11,6 +12,7 @@ from threading import Lock
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
+from iotdb_cluster.storage.timeseries.jobs.move_seal import decode_seal, encode_seal
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.disk import Disk
 
@@ -36,9 +38,15 @@ class MoveStaging:
     def sealed_path(self) -> str:
         return self._record + SEALED_SUFFIX
 
-    def begin(self, content: MoveContent) -> None:
-        """Record durably which files the move needs. Call it again if the source offers newer files."""
+    def begin(self, content: MoveContent, *, is_urgent: bool = False) -> None:
+        """Record durably which files the move needs. Call it again if the source offers newer files.
+
+        Any record keeps all files of the move through a start. So an urgent copy does not write one again.
+        """
         check_narrow(content)
+        # After a start, a member may copy the bulk again until it has applied the meta log.
+        if self.disk.exists(self._record) and (is_urgent or self.sealed() is not None):
+            return
         record = content.encode()
         with self.directories_lock:
             if record != self._read(self._record):
@@ -49,18 +57,18 @@ class MoveStaging:
 
         Any such set is as good as any other, so a later one may replace it at any time.
         """
-        self.disk.write_durably(self.sealed_path, content.encode())
+        self.disk.write_durably(self.sealed_path, encode_seal(content, self._read(self._record) or b""))
 
     def sealed(self) -> MoveContent | None:
-        """The content of the last `seal`. None if there is none, or if its record is damaged."""
+        """The content of the last `seal`. None if there is none, or if it or the record is damaged."""
         data = self._read(self.sealed_path)
         try:
-            return None if data is None else MoveContent.decode(data)
+            return None if data is None else decode_seal(data, self._read(self._record) or b"")
         except MalformedInput:
             return None
 
     def content(self) -> MoveContent | None:
-        """The content recorded last by `begin`, also in an earlier start. None if there is none, or after `remove`."""
+        """The content that `begin` has recorded, also in an earlier start. None if there is none, or after `remove`."""
         data = self._read(self._record)
         return None if data is None else MoveContent.decode(data)
 
