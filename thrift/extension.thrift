@@ -337,7 +337,7 @@ struct RefusedWrite {
 
 /** What moves between two data groups, as one of their members has it. */
 struct PullMoveAnswer {
-  /** databases, series, files and deletions, as in an install entry */
+  /** databases, series, files and deletions, as in an install entry; or the head of a paged offer (payloads.md) */
   1: required binary content
   /** of each file, for `readFile` at the node that answers */
   2: required list<string> paths
@@ -491,9 +491,10 @@ service DataExtension extends cluster.TSDataService {
   /**
    * The content of a slot move, from the group `header` that is its source or target; with `fenced` only from a member
    * that has applied the fence. A member with an install of the move in its log answers with that entry's content. From
-   * format 5 on, `digest` chooses the entry: it is the SHA-256 of the content.
+   * format 5 on, `digest` chooses the entry: it is the SHA-256 of the content. From format 9 on, the caller passes
+   * `isPaged`. The response may then leave the files out, and the caller asks for them by `listPeriods`.
    */
-  PullMoveAnswer pullMove(1: cluster.Node header, 2: i64 move, 3: bool fenced, 4: binary digest)
+  PullMoveAnswer pullMove(1: cluster.Node header, 2: i64 move, 3: bool fenced, 4: binary digest, 5: bool isPaged)
 }
 
 /** The answer to a query. With `isAll` its page has all rows and the query is over: there is nothing to fetch or to close. */

@@ -6,7 +6,7 @@ two replicas can compare any time range that divides a period on neither of them
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Generic, Protocol, TypeVar
 
 _MODULUS = 1 << 64
@@ -45,6 +45,8 @@ class PeriodSummary:
     size: int
     """The bytes of its files."""
     checksum: Checksum | None = None
+    key: bytes = field(default=b"", compare=False)
+    """A digest of its files and of the deletions that affect them, or empty. Only the source of a move tells it."""
 
 
 class TimeRange(Protocol):

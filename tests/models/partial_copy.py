@@ -18,6 +18,7 @@ DELETIONS = ((0, 1), (2, 2))
 RULES = {
     "whole_ranges": "files whose times overlap, on either replica, are kept or fetched together",
     "key_has_deletions": "a saved checksum counts only while the same deletions affect its files",
+    "same_deletions": "a move takes the source's very files for equal without a checksum only under the same deletions",
     "keeps_own_deletions": "kept files stay under the deletions of their own replica",
     "raises_clean": "no deletion of the receiver affects a fetched file",
     "clips_deletions": "no deletion of the source affects a kept file, unless a checksum has confirmed that",
@@ -174,6 +175,14 @@ class Model:
     def _checksum(self, files, deletions):
         return visible(files, deletions if "key_has_deletions" in self.rules else ())
 
+    def _key(self, files, deletions):
+        """The content of each file in the order of versions, with the times of the deletions that affect it."""
+        counted = deletions if "same_deletions" in self.rules else ()
+        return [
+            (file.points, {(each.first, each.last) for each in counted if each.number > file.clean})
+            for file in sorted(files, key=lambda file: file.version)
+        ]
+
     def _copied(self, own, source, damaged, *, is_trusted=False):
         shift = own.next_deletion - 1
         missed = [each._replace(number=each.number + shift) for each in source.deletions]
@@ -188,7 +197,8 @@ class Model:
             wanted = self._checksum(theirs, source.deletions)
             clipped = [each._replace(first=max(first, each.first), last=min(last, each.last)) for each in missed]
             after_missed = self._checksum(ours, [*own.deletions, *missed])
-            is_equal = self._is_equal(self._checksum(ours, own.deletions), wanted, first, last)
+            is_identical = self._key(ours, own.deletions) == self._key(theirs, source.deletions)
+            is_equal = is_identical or self._is_equal(self._checksum(ours, own.deletions), wanted, first, last)
             if damaged not in ours and (is_equal or (is_trusted and ours)):
                 files += ours
             elif damaged not in ours and missed and (after_missed == wanted or "confirms_missed" not in self.rules):

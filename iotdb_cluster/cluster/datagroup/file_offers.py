@@ -2,18 +2,23 @@
 
 from collections.abc import Sequence
 from threading import Lock
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup import flushing
 from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import Busy, UnknownGroup
 from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
+from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot, encode_file_snapshot
-from iotdb_cluster.storage.partition.moves import MoveRecord, MoveStep, Role
-from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.partition.moves import Move, MoveRecord, MoveStep, Role
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, with_staged_names
+from iotdb_cluster.storage.timeseries.store_moves import MoveOffer
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
@@ -23,6 +28,15 @@ MOVE_FLUSH_BYTES = 8 * MIB
 
 OFFER_WAIT_S = 2
 """How long an offer of a move's files waits for another one to end."""
+
+
+class OfferedMove(NamedTuple):
+    """The response to `pullMove`."""
+
+    data: bytes
+    """An encoded `MoveContent`. From format 9 on, `PAGED_OFFER` and an `OfferHead`, which names no file."""
+    paths: tuple[str, ...] = ()
+    """The path of each file of a `MoveContent`, for `readFile`."""
 
 
 class Member(flushing.Member, Protocol):
@@ -60,22 +74,38 @@ class FileOffers:
         _, image = self._sender.offer_store(self._member, is_paged=is_paged)
         return encode_data_snapshot(image)
 
-    def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
+    def offer_install(self, install: GroupStep, *, is_paged: bool = False) -> OfferedMove:
         """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
-        return self._offer_staged(install.move, staged_content(self._member.store, install))
+        content = staged_content(self._member.store, install)
+        return self._offer_staged(install.move, content, is_paged=is_paged and not install.names_files)
 
-    def _offer_staged(self, move: int, content: MoveContent | None) -> tuple[MoveContent, tuple[str, ...]]:
-        staging = self._member.store.staging(move)
+    def _offer_staged(self, move: int, content: MoveContent | None, *, is_paged: bool) -> OfferedMove:
+        store = self._member.store
+        staging = store.staging(move)
         if content is None or not staging.is_complete(content):
             raise Busy(f"the files of move {move} are not complete here")
         paths = tuple(staging.path_of(file) for file in content.files)
-        self._sender.offer_paths(paths)
-        return content, paths
+        if not is_paged:
+            self._sender.offer_paths(paths)
+            return OfferedMove(content.encode(), paths)
+        widened = WidenedSeries(
+            {device: keys for each in content.databases for device, keys in each.widened.of_device.items()}
+        )
+        history = OfferedHistory(
+            with_staged_names(move, content).as_manifest(),
+            lambda database: store.moved_checksums_of(move, database.path, widened),
+            tells_keys=True,
+        )
+        return self._paged(self._sender.offer_paths(paths, history).number, history, widened)
+
+    def _paged(self, number: int, history: OfferedHistory, widened: WidenedSeries) -> OfferedMove:
+        head = history.head(number, self._member.context.me, self._member.store.history.directory, widened)
+        return OfferedMove(PAGED_OFFER + encode_record(head))
 
     async def offer_move(
-        self, record: MoveRecord, deadline: Deadline, *, fenced: bool
-    ) -> tuple[MoveContent, tuple[str, ...]]:
-        """Offer the files of a move. Return its content, and the path of each file for `readFile`.
+        self, record: MoveRecord, deadline: Deadline, *, fenced: bool, is_paged: bool = False
+    ) -> OfferedMove:
+        """Offer the files of a move. With `is_paged`, the caller asks for them by `listPeriods`.
 
         A member of the target offers the files that it has pulled. A member of the source offers its data files. With
         `fenced`, they contain everything up to the fence of this move. Raise `Busy` if the files are not ready.
@@ -83,7 +113,7 @@ class FileOffers:
         member = self._member
         number, slots = record.move.number, record.move.slots
         if record.move.role_of(member.group) is Role.TARGET:
-            return self._offer_staged(number, member.store.staging(number).content())
+            return self._offer_staged(number, member.store.staging(number).content(), is_paged=is_paged)
         states = [member.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
@@ -91,7 +121,7 @@ class FileOffers:
             # An empty offer would make the target serve these slots without their points.
             raise UnknownGroup(f"the slots of move {number} are not here yet")
         if fenced and not member.slots.in_slots(slots):
-            return MoveContent(member.applied), ()
+            return OfferedMove(MoveContent(member.applied).encode())
         member.store.check_split(member.slots.in_slots(slots))
         if fenced:
             await member.flushing.flush_up_to(member.moves.fence_index(number), deadline)
@@ -101,9 +131,23 @@ class FileOffers:
             # Callers give up and ask again. Their calls would pile up, and leave no time for anything else.
             raise Busy(f"the data group of header {member.group} is making another offer")
         try:
-            offer = member.store.offer_move(member.slots.in_slots(slots), is_final=fenced)
+            parts = member.slots.in_slots(slots)
+            offer = member.store.offer_move(parts, is_final=fenced)
         finally:
             self._offering.release()
-        member.moves.offer(record.move, offer.snapshot)
+        if is_paged:
+            return self._offer_pages(record.move, offer, member.store.widened_in(parts))
+        member.moves.offer(record.move, offer.snapshot, None)
         paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
-        return offer.content, tuple(paths_here[file.directory_path] for file in offer.content.files)
+        paths = tuple(paths_here[file.directory_path] for file in offer.content.files)
+        return OfferedMove(offer.content.encode(), paths)
+
+    def _offer_pages(self, move: Move, offer: MoveOffer, widened: WidenedSeries) -> OfferedMove:
+        """The periods have only the files and deletions of the buckets that move, so no other row counts."""
+        store = self._member.store
+        history = OfferedHistory(
+            offer.content.as_manifest(),
+            lambda database: store.history.checksums_of(database.path, widened),
+            tells_keys=True,
+        )
+        return self._paged(self._member.moves.offer(move, offer.snapshot, history).number, history, widened)

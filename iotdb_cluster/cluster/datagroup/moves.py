@@ -12,6 +12,7 @@ from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.cluster.transfer.offers import Offer
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, named_slots, read_adoption, read_step
@@ -146,13 +147,14 @@ class GroupMoveState:
         # If the fence was applied before the start, the files cover it.
         return self._fences.get(move, self._member.store.covered.index)
 
-    def offer(self, move: Move, snapshot: StoreSnapshot) -> None:
+    def offer(self, move: Move, snapshot: StoreSnapshot, history: OfferedHistory | None) -> Offer:
         """Offer the files of a move until it is over. Raise `Busy` if it is over already. For any thread."""
-        offer = self._sender.offer(self._member, snapshot)
+        offer = self._sender.offer(self._member, snapshot, history)
         self._offers.setdefault(move.number, []).append(offer)
         if self._slots.states.lowest_rank(move) >= (move.number, LAST_RANK):
             self._sender.withdraw(offer)
             raise Busy(f"move {move.number} is over")
+        return offer
 
 
 def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Entry]) -> None:

@@ -6,7 +6,7 @@ installs the result (`store_copy.py`).
 
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
@@ -28,7 +28,6 @@ from iotdb_cluster.errors import (
     UnknownGroup,
 )
 from iotdb_cluster.pending import Pending, backoff_ms
-from iotdb_cluster.protocol.payloads.nodes import encode_node
 from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, OfferHead
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
@@ -189,29 +188,29 @@ class SnapshotSender:
         snapshot = member.store.snapshot()
         covered = snapshot.covered
         if is_paged:
-            offer, head = self._offer_pages(member.store, snapshot)
+            offer, head = self._offer_pages(member, snapshot)
             return offer, DataSnapshot((), covered.index, covered.term, PAGED_OFFER + encode_record(head))
         slots = file_snapshots(snapshot, self._context.me, only_files=True)
         return self.offer(member, snapshot), DataSnapshot(slots, covered.index, covered.term, snapshot.encode())
 
-    def _offer_pages(self, store: GroupStore, snapshot: StoreSnapshot) -> tuple[Offer, OfferHead]:
+    def _offer_pages(self, member: Member, snapshot: StoreSnapshot) -> tuple[Offer, OfferHead]:
+        store = member.store
         manifest = snapshot.manifest
         history = OfferedHistory(manifest, lambda database: store.history.checksums_of(database.path, database.widened))
-        number = self._context.draw(1, OFFER_NUMBER_MAX)
-        paths = [file.path for file in snapshot.files]
-        offer = self._offered.offer(paths, lambda: store.release(snapshot), history, number)
-        databases = tuple(replace(database, files=()) for database in manifest.databases)
-        without_files = replace(manifest, databases=databases).encode()
-        return offer, OfferHead(number, encode_node(self._context.me), store.history.directory, without_files)
+        offer = self.offer(member, snapshot, history)
+        return offer, history.head(offer.number, self._context.me, store.history.directory)
 
-    def offer(self, member: Member, snapshot: StoreSnapshot) -> Offer:
+    def offer(self, member: Member, snapshot: StoreSnapshot, history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for the files of a snapshot, until they have not been read for a while."""
         paths = [file.path for file in snapshot.files]
-        return self._offered.offer(paths, lambda: member.store.release(snapshot))
+        return self._offered.offer(paths, lambda: member.store.release(snapshot), history, self._number_for(history))
 
-    def offer_paths(self, paths: Sequence[str]) -> None:
+    def offer_paths(self, paths: Sequence[str], history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for files that the store does not delete meanwhile."""
-        self._offered.offer(paths, lambda: None)
+        return self._offered.offer(paths, lambda: None, history, self._number_for(history))
+
+    def _number_for(self, history: OfferedHistory | None) -> int:
+        return 0 if history is None else self._context.draw(1, OFFER_NUMBER_MAX)
 
     def withdraw(self, offer: Offer) -> None:
         self._offered.withdraw(offer)

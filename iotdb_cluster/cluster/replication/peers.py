@@ -109,18 +109,27 @@ class Peers(Protocol):
         response may leave the files to `list_periods`.
         """
 
-    async def list_periods(self, source: Node, request: bytes) -> bytes:
+    async def list_periods(self, source: Node, request: bytes, timeout_ms: int | None = None) -> bytes:
         """Send an encoded `PeriodsRequest` to the node of an offer. Needs `Feature.PERIOD_CHECKSUMS`."""
 
     async def present_periods(self, of: Node, group: GroupId, request: bytes) -> bytes:
         """Send an encoded `PresentRequest` to a member. Needs `Feature.PERIOD_CHECKSUMS`."""
 
     async def pull_move(
-        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None
+        self,
+        source: Node,
+        group: GroupId,
+        move: int,
+        timeout_ms: int,
+        *,
+        fenced: bool,
+        digest: bytes | None = None,
+        is_paged: bool = False,
     ) -> tuple[bytes, tuple[str, ...]]:
         """The content of a slot move, and the path of each of its files on the other node.
 
-        With `digest`, the content is that of one install entry in the other node's log.
+        With `digest`, the content is that of one install entry in the other node's log. With `is_paged`, the response
+        may be the head of an offer instead, which leaves the files to `list_periods`.
         """
 
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:

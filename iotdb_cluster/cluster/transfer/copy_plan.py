@@ -1,12 +1,12 @@
 """Decides which files a copy keeps, and which it fetches (docs/internals/storage.md, "Copies").
 
-Snapshots, repairs and backups all plan with this. The result has exactly the visible points of the offer, whatever the
-receiver has held before: it keeps files only if their checksum equals the source's. So the plan need not know what
-has happened to the points meanwhile, nor which of the two replicas is ahead.
+Snapshots, repairs, moves and backups all plan with this. The result has exactly the visible points of the offer,
+whatever the receiver has held before: it keeps files only if their checksum or their key equals the source's. So the
+plan need not know what has happened to the points meanwhile, nor which of the two replicas is ahead.
 """
 
 import hashlib
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby
 
@@ -18,6 +18,7 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, pair_up, sum_of
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 RENEW_OFFER_BYTES = 64 * MIB
 """An offer ends if nobody asks it. So the receiver asks whenever it has compared periods of this size."""
@@ -35,6 +36,13 @@ class Holding:
     """The `directory_path` of each file that must not be kept. `checksum_of` may add more."""
     recent_deletions: Sequence[Deletion] = ()
     """As in `Manifest`."""
+    is_copy: bool = False
+    """True if the files were fetched, maybe from this source. Then most ranges are decided without reading them."""
+    equal_until: int | None = None
+    """The files up to this time are known to have the source's points, and none of them reaches beyond it.
+
+    This counts only for the first holding of a database.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +52,7 @@ class CopyPlan:
     sources: Mapping[str, str]
     """For the `directory_path` of each file that must be fetched, its path at the source."""
     periods: Mapping[str, Sequence[tuple[Period, Checksum | None]]]
-    """The periods of each database after the copy, with the checksums that are known."""
+    """The periods of each database after the copy, with the checksums that are known. None is before `equal_until`."""
 
     @property
     def fetched(self) -> list[DataFile]:
@@ -60,9 +68,15 @@ def staged_name(file: DataFile) -> str:
 
 
 async def plan_copy(
-    offer: RemoteHistory, holdings: Mapping[str, Sequence[Holding]], databases: Container[str] | None = None
+    offer: RemoteHistory,
+    holdings: Mapping[str, Sequence[Holding]],
+    databases: Container[str] | None = None,
+    between_ranges: Callable[[], Awaitable[None]] | None = None,
 ) -> CopyPlan:
-    """Plan the copy of all or some databases. Of several holdings of a database, the first one is preferred."""
+    """Plan the copy of all or some databases. Of several holdings of a database, the first one is preferred.
+
+    `between_ranges` is awaited before a range is compared by its checksums. It may raise to end the plan.
+    """
     contents: list[DatabaseContent] = []
     deletions: list[Deletion] = []
     sources: dict[str, str] = {}
@@ -70,13 +84,13 @@ async def plan_copy(
     for database in offer.manifest.databases:
         if databases is not None and database.path not in databases:
             continue
-        planner = _DatabasePlanner(offer, database.path, holdings.get(database.path, ()))
+        planner = _DatabasePlanner(offer, database.path, holdings.get(database.path, ()), between_ranges)
         await planner.run()
         files, own_deletions = joined(planner.chosen, first_number=len(deletions) + 1)
         contents.append(replace(database, files=tuple(files)))
         deletions += own_deletions
         sources |= planner.sources
-        joined_periods = periods_of(files, own_deletions)
+        joined_periods = periods_of([file for file in files if file.min_time >= planner.first], own_deletions)
         periods[database.path] = [(period, planner.checksums[period.first]) for period in joined_periods]
     versions = [file.version for content in contents for file in content.files]
     manifest = replace(
@@ -103,14 +117,19 @@ class _DatabasePlanner:
     offer: RemoteHistory
     database: str
     holdings: Sequence[Holding]
+    between_ranges: Callable[[], Awaitable[None]] | None
     chosen: list[ChosenPeriod] = field(default_factory=list)
     checksums: dict[int, Checksum | None] = field(default_factory=dict)
     """For the first time of each chosen period."""
     sources: dict[str, str] = field(default_factory=dict)
+    first: int = LEAST_TIME
+    """Earlier times need no comparison."""
     _compared_bytes: int = 0
 
     async def run(self) -> None:
-        ranges = [_Range(each.first, each.last, each) for each in await self.offer.periods(self.database)]
+        self._keep_known()
+        listed = await self.offer.periods(self.database, self.first) if self.first <= GREATEST_TIME else []
+        ranges = [_Range(each.first, each.last, each) for each in listed]
         for holding in self.holdings if self.offer.has_checksums else ():
             ranges = await self._keep_equal(holding, ranges)
         own_files = {
@@ -122,6 +141,20 @@ class _DatabasePlanner:
         for is_wanted, adjacent in groupby(ranges, key=lambda each: each.wanted is not None):
             if is_wanted:
                 await self._fetch(_wanted_in(tuple(adjacent)), own_files)
+
+    def _keep_known(self) -> None:
+        """Choose the files up to `equal_until` as one period, and leave only the others in their holding."""
+        if not self.holdings or (until := self.holdings[0].equal_until) is None:
+            return
+        holding, *others = self.holdings
+        known = tuple([file for file in holding.files if file.min_time <= until])
+        later = replace(holding, files=[file for file in holding.files if file.min_time > until])
+        self.holdings = [later, *others]
+        self.first = until + 1
+        if known:
+            first, last = min([file.min_time for file in known]), max([file.max_time for file in known])
+            deletions = tuple(each for each in deletions_of(self.database, holding.deletions) if each.since <= last)
+            self._choose(Period(first, last, known, deletions), later, None)
 
     async def _keep_equal(self, holding: Holding, ranges: Sequence[_Range]) -> list[_Range]:
         """Keep the periods of a holding that have the source's points. Return the ranges afterwards."""
@@ -140,11 +173,21 @@ class _DatabasePlanner:
         """Choose the own periods of a range, if they have the source's points as they are or after `missed`."""
         if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
             return False
-        await self._renew_offer(pair)
+        candidates: list[tuple[tuple[Period, ...], object]] = [(pair.own, holding)]
         after_missed = tuple(_with_deletions(period, missed) for period in pair.own)
-        # A deletion that the source has and this replica lacks has nearly always changed the checksum.
-        candidates = [(after_missed, (holding, "missed"))] if after_missed != pair.own else []
-        for periods, origin in [*candidates, (pair.own, holding)]:
+        if after_missed != pair.own:
+            # A deletion that the source has and this replica lacks has nearly always changed the checksum.
+            # But a copy may have the same deletion already, restricted to other times.
+            candidates.insert(1 if holding.is_copy else 0, (after_missed, (holding, "missed")))
+        if holding.is_copy:
+            if any(self._keeps_identical(periods, origin, pair.other) for periods, origin in candidates):
+                return True
+            if not await self._may_be_rewritten(pair):
+                return False
+        if self.between_ranges is not None:
+            await self.between_ranges()
+        await self._renew_offer(pair)
+        for periods, origin in candidates:
             checksums = [holding.checksum_of(period) for period in periods]
             total = sum_of(checksums)
             if total is not None and total == await self._source_checksum(pair.other):
@@ -152,6 +195,27 @@ class _DatabasePlanner:
                     self._choose(period, origin, checksum)
                 return True
         return False
+
+    def _keeps_identical(self, periods: Sequence[Period], origin: object, ranges: Sequence[_Range]) -> bool:
+        """Choose periods if the source has the same files under the same deletions. Neither side reads them."""
+        wanted = _wanted_in(ranges)
+        if [period.key(b"") for period in periods] != [each.key for each in wanted]:
+            return False
+        for period, summary in zip(periods, wanted, strict=True):
+            self._choose(period, origin, summary.checksum)
+        return True
+
+    async def _may_be_rewritten(self, pair: Pair[Period, _Range]) -> bool:
+        """False if the source has probably just added rows to a range. Reading it would only delay the fetch."""
+        if pair.other[-1].last > pair.own[-1].last:
+            return False
+        wanted = _wanted_in(pair.other)
+        if all(each.checksum is not None for each in wanted):
+            return True
+        periods = await self.offer.periods_with_files(self.database, wanted)
+        digests = {file.digest for period in periods for file in period.files}
+        common_bytes = sum(file.size for period in pair.own for file in period.files if file.digest in digests)
+        return 2 * common_bytes < sum(period.size for period in pair.own)
 
     def _missed_deletions(self, holding: Holding) -> list[Deletion]:
         """The source's deletions that a holding has probably not seen, numbered so that they affect all its files.

@@ -2,14 +2,27 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from operator import attrgetter
 
+from iotdb_cluster.cluster.transfer.history_marks import marks_of
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.protocol.payloads.periods import Detail, ListedPeriod, PeriodsPage, PeriodsRequest
+from iotdb_cluster.protocol.payloads.nodes import encode_node
+from iotdb_cluster.protocol.payloads.periods import (
+    Detail,
+    ListedPeriod,
+    OfferHead,
+    PeriodsPage,
+    PeriodsRequest,
+    WideSeries,
+)
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, Manifest
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.precision import LEAST_TIME
 
 PAGE_FILES = 2_048
 """A page ends with the period that reaches so many files. They take less than 1 MB in a response."""
@@ -23,20 +36,37 @@ _FIRST = attrgetter("first")
 class OfferedHistory:
     """Answers requests about the files of a manifest, which stay on the disk meanwhile. For any thread.
 
-    Without `checksums_of`, all checksums are unknown.
+    Without `checksums_of`, all checksums are unknown. With `tells_keys`, the offer has marks, and its periods
+    have keys. They are for a receiver that may have these very files.
     """
 
     def __init__(
-        self, manifest: Manifest, checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None
+        self,
+        manifest: Manifest,
+        checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None,
+        *,
+        tells_keys: bool = False,
     ) -> None:
+        self._tells_keys = tells_keys
         self._manifest = manifest
         self._checksums_of = checksums_of
         self._databases = {database.path: database for database in manifest.databases}
-        self._divided: dict[str, tuple[list[Period], PeriodChecksums | None]] = {}
+        self._divided: dict[str, tuple[int, list[Period], PeriodChecksums | None]] = {}
+        """For each database, its periods from some time on."""
+
+    def head(self, number: int, node: Node, directory: str, widened: WidenedSeries = NONE_WIDENED) -> OfferHead:
+        """The message that begins the offer with this number."""
+        databases = tuple(replace(database, files=()) for database in self._manifest.databases)
+        without_files = replace(self._manifest, databases=databases).encode()
+        series = sorted((device, *key) for device, keys in widened.of_device.items() for key in keys)
+        wide = tuple(WideSeries(device, name, data_type) for device, name, data_type in series)
+        marked = self._manifest.databases if self._tells_keys else ()
+        marks = tuple(mark for database in marked for mark in marks_of(database, self._manifest.deletions))
+        return OfferHead(number, encode_node(node), directory, without_files, wide, marks)
 
     def page(self, request: PeriodsRequest) -> PeriodsPage:
         """Raise `FileDamaged` if a period cannot be read for its checksum."""
-        periods, checksums = self._periods_of(request.database)
+        periods, checksums = self._periods_of(request.database, request.first)
         begin = bisect_left(periods, request.first, key=_FIRST)
         end = bisect_right(periods, request.last, key=_FIRST)
         listed: list[ListedPeriod] = []
@@ -49,20 +79,30 @@ class OfferedHistory:
             if checksum is None and checksums is not None and request.detail is Detail.ALL_CHECKSUMS:
                 checksum = checksums.computed(period)
                 read_bytes += period.size
-            listed.append(ListedPeriod.of(period.summary(checksum)))
+            summary = period.summary(checksum)
+            if self._tells_keys:
+                summary = replace(summary, key=period.key(b""))
+            listed.append(ListedPeriod.of(summary))
             file_count += len(period.files)
         taken = periods[begin : begin + len(listed)]
         files = _encoded_files(request.database, taken) if request.detail is Detail.FILES else b""
         return PeriodsPage(tuple(listed), begin + len(listed) < end, files)
 
-    def _periods_of(self, path: str) -> tuple[list[Period], PeriodChecksums | None]:
-        if path not in self._divided:
+    def _periods_of(self, path: str, first: int) -> tuple[list[Period], PeriodChecksums | None]:
+        """The periods that begin at or after a time, and maybe earlier ones. A move may need only the last few."""
+        divided = self._divided.get(path)
+        if divided is None or first < divided[0]:
             database = self._databases.get(path)
             if database is None:
                 raise MalformedInput(f"the offer has no database {path[:200]!r}")
-            periods = list(periods_of(database.files, deletions_of(path, self._manifest.deletions)))
-            self._divided[path] = periods, None if self._checksums_of is None else self._checksums_of(database)
-        return self._divided[path]
+            if any(file.min_time < first <= file.max_time for file in database.files):
+                first = LEAST_TIME
+            files = [file for file in database.files if file.min_time >= first]
+            periods = list(periods_of(files, deletions_of(path, self._manifest.deletions)))
+            checksums = None if self._checksums_of is None else self._checksums_of(database)
+            divided = first, periods, checksums
+            self._divided[path] = divided
+        return divided[1:]
 
 
 def _encoded_files(database: str, periods: Sequence[Period]) -> bytes:

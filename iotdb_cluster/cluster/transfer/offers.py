@@ -124,6 +124,8 @@ class OfferedFiles:
             raise PathNotFound(f"the offer {asked.offer} of this node has ended")
         try:
             return encode_record(offer.history.page(asked))
+        except FileNotFoundError as error:
+            raise PathNotFound(f"this node no longer has the files of its offer {asked.offer}") from error
         finally:
             self._release(offer)
 

@@ -9,14 +9,18 @@ from iotdb_cluster.protocol.payloads.nodes import read_node
 from iotdb_cluster.protocol.payloads.periods import (
     PAGED_OFFER,
     Detail,
+    HistoryMark,
     OfferHead,
     PeriodsPage,
     PeriodsRequest,
+    WideSeries,
     decode_message,
 )
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
@@ -24,6 +28,7 @@ from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.snapshots import DataSnapshot
+from iotdb_cluster.types.widening import NARROWER
 
 Ask = Callable[[Node, bytes], Awaitable[bytes]]
 """Sends an encoded `PeriodsRequest` to the node of an offer, and returns the encoded `PeriodsPage`."""
@@ -40,6 +45,9 @@ class RemoteHistory:
     number: int
     get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
     has_checksums: bool = True
+    widened: WidenedSeries = NONE_WIDENED
+    marks: tuple[HistoryMark, ...] = ()
+    """Both are as in `OfferHead`."""
 
     @classmethod
     def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
@@ -47,20 +55,23 @@ class RemoteHistory:
         image = decode_data_snapshot(snapshot)
         if not image.extension:
             raise MalformedInput("a data snapshot without a manifest cannot be installed")
-        offer = cls._paged(image, ask) if image.extension.startswith(PAGED_OFFER) else cls._whole(image)
+        offer = cls.paged(image.extension, ask) if image.extension.startswith(PAGED_OFFER) else cls._whole(image)
         if offer.manifest.covered != EntryId(image.last_term, image.last_index):
             raise MalformedInput("a data snapshot ends at another entry than its manifest")
         return offer
 
     @classmethod
-    def _paged(cls, image: DataSnapshot, ask: Ask) -> "RemoteHistory":
-        head = decode_message(OfferHead, image.extension.removeprefix(PAGED_OFFER))
+    def paged(cls, data: bytes, ask: Ask) -> "RemoteHistory":
+        """Take `PAGED_OFFER` and an encoded `OfferHead`. Raise `MalformedInput`."""
+        head = decode_message(OfferHead, data.removeprefix(PAGED_OFFER))
         node = read_all(read_node, "the node of an offer", head.node)
 
         async def get_page(request: PeriodsRequest) -> PeriodsPage:
             return decode_message(PeriodsPage, await ask(node, encode_record(request)))
 
-        return cls(decode_snapshot(head.manifest), node, head.directory, head.number, get_page)
+        manifest = decode_snapshot(head.manifest)
+        widened = _widened(head.widened)
+        return cls(manifest, node, head.directory, head.number, get_page, widened=widened, marks=head.marks)
 
     @classmethod
     def _whole(cls, image: DataSnapshot) -> "RemoteHistory":
@@ -118,3 +129,12 @@ class RemoteHistory:
             if not page.periods or first > request.last:
                 raise MalformedInput(f"an offer announces periods of {request.database} that cannot exist")
             request = replace(request, first=first)
+
+
+def _widened(listed: Sequence[WideSeries]) -> WidenedSeries:
+    of_device: dict[str, set[ColumnKey]] = {}
+    for series in listed:
+        if series.data_type not in NARROWER:
+            raise MalformedInput(f"an offer has a series that was widened to {series.data_type.name}")
+        of_device.setdefault(series.device, set()).add((series.measurement, series.data_type))
+    return WidenedSeries({device: frozenset(keys) for device, keys in of_device.items()})

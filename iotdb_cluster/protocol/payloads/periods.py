@@ -11,6 +11,7 @@ from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import read_record
 from iotdb_cluster.types.backlog import SPANS_MAX, Span
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
+from iotdb_cluster.types.schema import DataType
 
 R = TypeVar("R")
 
@@ -21,8 +22,26 @@ _CHECKSUM = struct.Struct(">QQ")
 
 
 @dataclass(frozen=True, slots=True)
+class WideSeries:
+    """A series that was widened, with its present type."""
+
+    device: Annotated[str, 1]
+    measurement: Annotated[str, 2]
+    data_type: Annotated[DataType, 3]
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryMark:
+    """A digest of the files of a database up to the time `last`, and of the deletions that may affect them."""
+
+    database: Annotated[str, 1]
+    last: Annotated[int, 2]
+    digest: Annotated[bytes, 3]
+
+
+@dataclass(frozen=True, slots=True)
 class OfferHead:
-    """An offer of a store. Its size follows the schema, but not the history."""
+    """An offer of a store or of a move. Its size follows the schema, but not the history."""
 
     number: Annotated[int, 1]
     """It is random, so that no offer after a restart is taken for this one."""
@@ -31,6 +50,10 @@ class OfferHead:
     """The store's directory at that node, for `readFile`."""
     manifest: Annotated[bytes, 4]
     """The manifest with all but its files."""
+    widened: Annotated[tuple[WideSeries, ...], 5] = ()
+    """For a move, whose bulk comes without series: those that its checksums count in a wider type."""
+    marks: Annotated[tuple[HistoryMark, ...], 6] = ()
+    """For a move: at most nine for each database."""
 
 
 class Detail(IntEnum):
@@ -59,18 +82,20 @@ class ListedPeriod:
     size: Annotated[int, 3]
     checksum: Annotated[bytes, 4] = b""
     """The number of points and their sum, each as u64. It is empty if they are unknown."""
+    key: Annotated[bytes, 5] = b""
+    """For a move: a digest of its files and of the deletions that affect them."""
 
     @classmethod
     def of(cls, summary: PeriodSummary) -> "ListedPeriod":
         known = summary.checksum
         packed = b"" if known is None else _CHECKSUM.pack(known.points, known.total)
-        return cls(summary.first, summary.last, summary.size, packed)
+        return cls(summary.first, summary.last, summary.size, packed, summary.key)
 
     def summary(self) -> PeriodSummary:
         if self.first > self.last or self.size < 0 or len(self.checksum) not in (0, _CHECKSUM.size):
             raise MalformedInput(f"a period from {self.first} to {self.last} has impossible times, size or checksum")
         checksum = Checksum(*_CHECKSUM.unpack(self.checksum)) if self.checksum else None
-        return PeriodSummary(self.first, self.last, self.size, checksum)
+        return PeriodSummary(self.first, self.last, self.size, checksum, self.key)
 
 
 @dataclass(frozen=True, slots=True)

@@ -145,7 +145,7 @@ OPTIONAL_ARGUMENTS = {
     "offerStore": {"header", "committed", "isPaged"},
     "pipeStep": {"readsNotes"},
     "presentPeriods": {"header"},
-    "pullMove": {"header", "digest"},
+    "pullMove": {"header", "digest", "isPaged"},
     "query": {"leftMs"},
     "readFile": {"header"},
     "readIndex": {"header"},

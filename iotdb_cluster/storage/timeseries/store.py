@@ -5,6 +5,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, StorageGroupUnknown
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
@@ -24,7 +26,7 @@ from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store_files import Submit
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
-from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, own_files
+from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, own_files, widened_in
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -158,6 +160,16 @@ class GroupStore(StoreJobs):
         except Busy:
             self.release(snapshot)
             raise
+
+    def widened_in(self, parts: Mapping[str, Buckets | None]) -> WidenedSeries:
+        """The widened series of databases, or of buckets of them. For any thread."""
+        with self._state.lock:
+            widened = self._state.schema.widened
+        return widened_in(widened, parts)
+
+    def moved_checksums_of(self, move: int, database: str, widened: WidenedSeries) -> PeriodChecksums:
+        """The checksums of the staged files of a move. For any thread but the runtime's."""
+        return self._moves.checksums_of(move, database, widened)
 
     def staging(self, move: int) -> MoveStaging:
         """The staged files of a move, including those from earlier starts."""

@@ -11,6 +11,9 @@ from math import inf
 from threading import Lock
 
 from iotdb_cluster.errors import Busy, DiskNearlyFull
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import converted_move
 from iotdb_cluster.storage.timeseries.jobs.move_content import (
@@ -23,7 +26,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import (
     translated,
 )
 from iotdb_cluster.storage.timeseries.jobs.move_seal import decode_seal
-from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
+from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, MoveStaging, recorded_moves
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
@@ -32,7 +35,7 @@ from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, survey
 from iotdb_cluster.storage.timeseries.schema.file import runs_in
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.state import StoreState
-from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.paths import is_prefix
@@ -77,6 +80,17 @@ def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], ro
     return found
 
 
+def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> WidenedSeries:
+    """The widened series of some buckets of databases. Those of other buckets must not outdate a saved checksum."""
+    return WidenedSeries(
+        {
+            device: keys
+            for device, keys in widened.of_device.items()
+            if any(is_prefix(path, device) and is_in(device, buckets) for path, buckets in parts.items())
+        }
+    )
+
+
 def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
     """The moved databases that are to be installed. Drop those of the store that they replace.
 
@@ -115,6 +129,8 @@ class StoreMoves:
         self._conversion_lock = Lock()
         self._facts: dict[int, dict[tuple[str, bytes], FileFacts | None]] = {}
         """For each move, the facts of the files that were verified since the start, by database and digest."""
+        self._checksums: dict[int, ChecksumCache] = {}
+        """For each move, those of its staged files. They are never saved. The store's own cache would forget them."""
         self._installed: dict[str, tuple[DataFile, LogIndex]] = {}
         """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
         """
@@ -131,6 +147,12 @@ class StoreMoves:
     def staged(self) -> list[int]:
         """The moves with staged files here, including those from earlier starts."""
         return recorded_moves(self._disk, self._directory)
+
+    def checksums_of(self, move: int, database: str, widened: WidenedSeries) -> PeriodChecksums:
+        """For staged files under their names here. Damage in them is no damage of the store."""
+        cache = self._checksums.setdefault(move, ChecksumCache(self._disk, f"{self._directory}/{MOVES_DIRECTORY}"))
+        place = StoreDirectory(self._disk, self._directory, self._place.settings)
+        return PeriodChecksums(place, cache, database, widened)
 
     def prepare(self, move: int, content: MoveContent) -> None:
         """Verify the files that are not prepared yet, so that the install reads none. The files must be complete."""
@@ -188,6 +210,7 @@ class StoreMoves:
     def end(self, move: int) -> None:
         """The end of a move was applied. Its staged files are removed after the next manifest."""
         self._facts.pop(move, None)
+        self._checksums.pop(move, None)
         self._ended.add(move)
         MoveContent.decode.cache_clear()
         decode_seal.cache_clear()

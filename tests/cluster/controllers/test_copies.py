@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.controllers.moves.copy_progress import (
 )
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.sources import SAME_SOURCE_MS
+from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
 from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
 from iotdb_cluster.errors import Busy, DiskNearlyFull, OutcomeUnknown, Unreachable
@@ -68,7 +69,7 @@ class Source:
         then()
         return self.files[int(path)][1][offset : offset + length]
 
-    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest):
+    async def pull_move(self, node, group, move, timeout_ms, *, fenced, digest, is_paged):
         self.digests.append(digest)
         self.answers(node, timeout_ms)
         if node.identifier in (2, 3) and node.identifier not in self.complete_at:
@@ -416,10 +417,10 @@ class OwnSource:
         world.source.files[1] = remote
         world.disk.write_durably("data/7/own", data)
 
-    async def offer_move(self, record, deadline, *, fenced):
+    async def offer_move(self, record, deadline, *, fenced, is_paged):
         if self.refusal is not None:
             raise self.refusal
-        return self.content, ("data/7/own",)
+        return OfferedMove(self.content.encode(), ("data/7/own",))
 
 
 def test_a_member_of_both_groups_links_its_own_files_and_needs_no_room(world, tmp_path):

@@ -124,7 +124,7 @@ def test_a_refused_snapshot_is_sent_again_after_a_pause_that_grows() -> None:
         runtime=SimpleNamespace(call_soon=lambda work: work(), post=lambda group, event: answers.append(event)),
         submit=background.append,
     )
-    offered: Any = SimpleNamespace(offer=lambda paths, release: None, withdraw=lambda offer: None)
+    offered: Any = SimpleNamespace(offer=lambda paths, release, *_: None, withdraw=lambda offer: None)
     covered = EntryId(1, 5)
     store = SimpleNamespace(covered=covered, snapshot=lambda: StoreSnapshot(Manifest(covered=covered), ()))
     member: Any = SimpleNamespace(

@@ -20,8 +20,8 @@ KEPT_ENTRIES = 4
 class HistoryScene(MovingScene):
     """`points` is what every replica must have. The log is short, so a node that was off gets a snapshot."""
 
-    def __init__(self, seed="history", text_bytes=8, **knobs):
-        super().__init__(3, seed, **{"databases": 1, "log_keep_entries": KEPT_ENTRIES, **knobs})
+    def __init__(self, seed="history", text_bytes=8, nodes=3, **knobs):
+        super().__init__(nodes, seed, **{"databases": 1, "log_keep_entries": KEPT_ENTRIES, **knobs})
         self.points = {device: {} for device in DEVICES}
         self.days = 0
         self._text_bytes = text_bytes

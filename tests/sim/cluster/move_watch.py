@@ -168,12 +168,12 @@ def _fault_of_offer(member: DataGroupMember, step: GroupStep) -> str | None:
     sender = member._hooks.sender
     vars(sender)["offer_paths"] = lambda paths: None
     try:
-        content, paths = member.offers.offer_install(found)
+        data, paths = member.offers.offer_install(found)
     except RequestError as refusal:
         return f"refuses: {refusal}"
     finally:
         del vars(sender)["offer_paths"]
-    logged = MoveContent.decode(step.content)
+    content, logged = MoveContent.decode(data), MoveContent.decode(step.content)
     if content != logged if step.names_files else content.without_files() != logged:
         return "offers other files"
     return next((f"lacks {path}" for path in paths if not member.context.disk.exists(path)), None)

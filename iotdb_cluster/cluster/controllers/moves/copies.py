@@ -45,7 +45,7 @@ class CopyController:
     2. Behind the fence, it copies the rest. Writers wait for that, so it interrupts any bulk.
     3. A member that gets an install entry before it has all files copies them next, at the latest from its leader.
 
-    `SourceChooser` says where the files come from, and `MoveCopier` fetches them.
+    `SourceChooser` says where the files come from, `MovePlan` which of them are needed, and `MoveCopier` fetches them.
     `run` is driven by a thread of its own. The other methods may be called from any thread.
     """
 
@@ -62,7 +62,7 @@ class CopyController:
         self._groups = groups
         self._is_ending = False
         self._copier = MoveCopier(context, offered_files, settings, self._yield_to_urgent)
-        self._sources = SourceChooser(context, cluster, groups, self._copier.call_timeout_ms)
+        self._sources = SourceChooser(context, cluster, groups, offered_files, self._copier.call_timeout_ms)
         self.progress: dict[int, CopyProgress] = {}
         """Moves into groups of this node, by number."""
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
@@ -214,8 +214,9 @@ class CopyController:
         source = await self._sources.for_rest(record, progress)
         check_install(member.store, self._cluster.state, source.content)
         has_own_files = self._sources.may_choose_own_files
-        await self._fetch(Fetch(member, move.number, source, progress, Pace.AT_ONCE), move.slots, seals=has_own_files)
-        content = source.content.without_files() if has_own_files else source.content
+        fetch = Fetch(member, move.number, source, progress, Pace.AT_ONCE)
+        fetched = await self._fetch(fetch, move.slots, seals=has_own_files)
+        content = fetched.without_files() if has_own_files else fetched
         fence_index = content.covered.index
         install = GroupStep(MoveStep.INSTALL, move.number, move.slots, fence_index, content.encode(), not has_own_files)
         progress.note_all(source.node, install)
@@ -240,9 +241,9 @@ class CopyController:
         pace = Pace.AT_ONCE if progress.is_copied else Pace.LATE
         await self._fetch(Fetch(member, step.move, source, progress, pace), step.slots, seals=not step.names_files)
 
-    async def _fetch(self, fetch: Fetch, slots: Sequence[Slot], *, seals: bool = False) -> None:
-        """Get and verify all files of an offer. With `seals`, they become those that an install will take."""
-        member, move, content = fetch.member, fetch.move, fetch.source.content
+    async def _fetch(self, fetch: Fetch, slots: Sequence[Slot], *, seals: bool = False) -> MoveContent:
+        """Get and verify files with all points of an offer. With `seals`, they become those that an install takes."""
+        member, move = fetch.member, fetch.move
         if member.is_closed:
             raise UnknownGroup(f"this node has left group {member.group}")
         if member.slots.states.has_passed(move, slots):
@@ -250,10 +251,13 @@ class CopyController:
         self._leftovers.note_pull(member, move)
         self._pulling.add(move)
         try:
+            fetch = await self._copier.planned(fetch)
+            content = fetch.source.content
             await self._copier.fetch(fetch)
             member.store.prepare_move(move, content)
             if seals:
                 member.store.staging(move).seal(content)
+            return content
         except RequestError as error:
             if is_damage(error):
                 fetch.progress.note_damage(fetch.source.node)

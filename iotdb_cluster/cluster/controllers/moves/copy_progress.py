@@ -8,7 +8,10 @@ import structlog
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.storage.timeseries.history.periods import Period
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
@@ -41,6 +44,14 @@ class CopyActivity(Enum):
     WAITING_FOR_ROOM = "waiting for room"
 
 
+@dataclass(frozen=True, slots=True)
+class PlannedOffer:
+    """A paged offer, and files under their staged names that have exactly its points."""
+
+    offer: RemoteHistory
+    content: MoveContent
+
+
 @dataclass(slots=True)
 class CopyProgress:
     """One move into one replica. Only the thread that copies changes it, and any thread may read it.
@@ -69,6 +80,8 @@ class CopyProgress:
     """When a source first refused the bulk."""
     fenced_since_ms: int | None = None
     """When this node first asked for the files behind the fence."""
+    last_copied: PlannedOffer | None = None
+    """The last offer whose planned files have all arrived."""
     last_round_bytes: int | None = None
     last_round_at_ms: int = 0
 
@@ -82,6 +95,10 @@ class CopyProgress:
     """All bytes that have brought the move nearer to its end. A file that is pulled again and again adds nothing."""
     furthest: dict[bytes, int] = field(default_factory=dict)
     """How far each file has ever been pulled, by its digest."""
+    compared: set[bytes] = field(default_factory=set)
+    """The digests of the staged files that were compared with other files of a source."""
+    round_compared_bytes: int = 0
+    """The size of those that were first compared in this round. That may take as long as fetching them."""
 
     @property
     def is_copied(self) -> bool:
@@ -98,7 +115,8 @@ class CopyProgress:
 
     def note_round(self, source: Node, now_ms: int) -> None:
         """A round of the bulk is complete. It is the last one if it was short, or if the rounds do not get shorter."""
-        fetched_bytes = self.pulled_bytes - self.started_bytes
+        fetched_bytes = self.pulled_bytes - self.started_bytes + self.round_compared_bytes
+        self.round_compared_bytes = 0
         is_shrinking = self.last_round_bytes is None or 2 * fetched_bytes <= self.last_round_bytes
         if self.stage is CopyStage.NEEDS_BULK and (fetched_bytes <= LAST_ROUND_BYTES or not is_shrinking):
             self.stage = CopyStage.HAS_BULK
@@ -117,6 +135,16 @@ class CopyProgress:
         if gain <= 0:
             return
         self.furthest[file.digest] = offset + length
+        self._note_gain(gain)
+
+    def note_comparison(self, period: Period) -> None:
+        """A long comparison is progress, or the move would be aborted. Each file counts once."""
+        gain = sum(file.size for file in period.files if file.digest not in self.compared)
+        self.compared.update(file.digest for file in period.files)
+        self.round_compared_bytes += gain
+        self._note_gain(gain)
+
+    def _note_gain(self, gain: int) -> None:
         # Otherwise a move that is stuck elsewhere would seem to advance for as long as clients write.
         is_refresh = self.stage is CopyStage.HAS_BULK and self.fenced_since_ms is None
         if not is_refresh:

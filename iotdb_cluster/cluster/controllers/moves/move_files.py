@@ -1,20 +1,21 @@
 """Brings the files of a move's offer into the staging directory of its target."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyActivity, CopyProgress
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyActivity, CopyProgress, PlannedOffer
+from iotdb_cluster.cluster.controllers.moves.move_plan import MovePlan
 from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, SpaceLimit, pull_file, pulled_bytes
-from iotdb_cluster.errors import DiskNearlyFull
+from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
 
@@ -48,6 +49,8 @@ class Fetch:
     source: MoveSource
     progress: CopyProgress
     pace: Pace
+    damaged: tuple[DataFile, ...] = ()
+    """They are verified once more, although they were sound when they arrived."""
 
 
 class MoveCopier:
@@ -75,14 +78,25 @@ class MoveCopier:
     def call_timeout_ms(self) -> int:
         return min(self._settings.call_timeout_ms, self._context.settings.connection_time_out_ms)
 
+    async def planned(self, fetch: Fetch) -> Fetch:
+        """Choose the files for a paged offer. Any other offer names them itself."""
+        if fetch.source.history is None:
+            return fetch
+        store = fetch.member.store
+        plan = MovePlan(store, fetch.move, fetch.source.history, fetch.progress, is_local=self._is_local(fetch))
+        source = await plan.applied_to(fetch.source, partial(self._give_way, fetch))
+        return replace(fetch, source=source, damaged=plan.damaged_in(source.content))
+
     async def fetch(self, fetch: Fetch) -> None:
         """Raise `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged one is damaged."""
         content, progress = fetch.source.content, fetch.progress
         staging = fetch.member.store.staging(fetch.move)
-        staging.begin(content)
+        staging.begin(content, is_urgent=fetch.pace is Pace.AT_ONCE)
         missing = {file.directory_path for file in staging.missing(content)}
         offered = zip(content.files, fetch.source.paths, strict=True)
         new = {file: path for file, path in offered if file.directory_path in missing}
+        if not all(new.values()):
+            raise Busy(f"a staged file of move {fetch.move} was removed after it was compared")
         progress.total_bytes = content.size_bytes
         progress.pulled_bytes = progress.total_bytes - sum(file.size for file in new)
         progress.started_ms = self._context.clock.now_ms()
@@ -93,6 +107,8 @@ class MoveCopier:
             if progress.activity is CopyActivity.PULLING:
                 progress.activity = CopyActivity.IDLE
         await self._prepare_others(fetch)
+        if fetch.source.history is not None:
+            progress.last_copied = PlannedOffer(fetch.source.history, content)
         if new:
             log.info(
                 "move_copied",
@@ -119,14 +135,15 @@ class MoveCopier:
             await self._give_way(fetch)
         _check_room(fetch, sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in to_pull))
         progress.activity = CopyActivity.PULLING
-        for file, path in to_pull.items():
-            await self._pull(fetch, file, path)
+        # A copy that is cut off leaves whole periods, which the next source can confirm.
+        for file in sorted(to_pull, key=lambda file: (file.database, file.min_time)):
+            await self._pull(fetch, file, to_pull[file])
             _prepare(fetch, file)
         return linked_bytes
 
     async def _prepare_others(self, fetch: Fetch) -> None:
         """Files from before a restart are read again. That may take minutes, so urgent copies go first."""
-        for file in fetch.member.store.unprepared_files(fetch.move, fetch.source.content):
+        for file in (*fetch.damaged, *fetch.member.store.unprepared_files(fetch.move, fetch.source.content)):
             _prepare(fetch, file)
             await self._give_way(fetch)
 

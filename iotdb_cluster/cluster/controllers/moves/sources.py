@@ -7,13 +7,17 @@ from functools import partial
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress
+from iotdb_cluster.cluster.datagroup.file_offers import OfferedMove
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Busy, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER
 from iotdb_cluster.storage.partition.moves import MoveRecord
 from iotdb_cluster.storage.partition.slots import SLOT_COUNT
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
@@ -39,10 +43,14 @@ class MoveSource:
     group: GroupId
     content: MoveContent
     paths: tuple[str, ...]
+    history: RemoteHistory | None = None
+    """From format 9 on, this lists the files, and `content` has none until `MovePlan` has chosen them."""
 
 
 class SourceChooser:
-    """Each replica of a move's source has the same points in other files. So a change of the source costs a whole copy.
+    """Each replica of a move's source has the same points in other files. So a change of the source is expensive.
+
+    Both sides may have to read all files to compare them. Before format 9, all are copied again.
 
     - A node that is in the source, too, takes its own replica, whose files it can link.
     - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
@@ -51,10 +59,18 @@ class SourceChooser:
     Each method returns an offer, or raises the refusal of the last node that it has asked.
     """
 
-    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, call_timeout_ms: int) -> None:
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        groups: DataGroups,
+        offered_files: OfferedFiles,
+        call_timeout_ms: int,
+    ) -> None:
         self._context = context
         self._cluster = cluster
         self._groups = groups
+        self._offered_files = offered_files
         self._call_timeout_ms = call_timeout_ms
 
     @property
@@ -97,11 +113,14 @@ class SourceChooser:
         if leader is None or self._is_me(leader):
             raise Busy(f"data group {member.group} has no other leader that could serve its install")
         digest = digest_of(step) if supports(self._cluster.state.format, Feature.INSTALL_DIGESTS) else None
-        return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest)
+        is_paged = not step.names_files
+        return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest, is_paged=is_paged)
 
     async def check_bulk_at(self, node: Node, record: MoveRecord) -> None:
         """Raise unless another member of the target has the bulk. It waits briefly: a fence may need this thread."""
-        await self._ask(node, record.move.target, record.move.number, ASK_TIMEOUT_MS)
+        await self._ask(
+            node, record.move.target, record.move.number, ASK_TIMEOUT_MS, is_paged=self.may_choose_own_files
+        )
 
     def _members_of_source(self, record: MoveRecord) -> Sequence[Node]:
         return self._cluster.state.members_of(NodeId(record.move.source))
@@ -156,15 +175,17 @@ class SourceChooser:
 
     async def _offer_of(self, node: Node, record: MoveRecord, *, fenced: bool) -> MoveSource:
         group = record.move.source
+        is_paged = self.may_choose_own_files
         if not self._is_me(node):
-            return await self._ask(node, group, record.move.number, self._call_timeout_ms, fenced=fenced)
+            timeout_ms = self._call_timeout_ms
+            return await self._ask(node, group, record.move.number, timeout_ms, fenced=fenced, is_paged=is_paged)
         here = self._groups.get(group)
         if here is None:
             raise Unreachable(f"this node has no replica of data group {group}")
         check_offer(here.store, self._cluster.state, record.move)
         deadline = Deadline.after(self._context.clock, self._call_timeout_ms)
-        content, paths = await here.offers.offer_move(record, deadline, fenced=fenced)
-        return MoveSource(node, group, content, paths)
+        offered = await here.offers.offer_move(record, deadline, fenced=fenced, is_paged=is_paged)
+        return self._source_of(node, group, offered, is_paged=is_paged)
 
     async def _ask(
         self,
@@ -173,14 +194,29 @@ class SourceChooser:
         move: int,
         timeout_ms: int,
         *,
+        is_paged: bool,
         fenced: bool = False,
         digest: bytes | None = None,
     ) -> MoveSource:
-        data, paths = await self._context.peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest)
-        content = MoveContent.decode(data)
-        if len(paths) != len(content.files):
-            raise MalformedInput(f"{len(paths)} paths for {len(content.files)} files")
-        return MoveSource(node, group, content, paths)
+        peers = self._context.peers
+        response = await peers.pull_move(node, group, move, timeout_ms, fenced=fenced, digest=digest, is_paged=is_paged)
+        return self._source_of(node, group, OfferedMove(*response), is_paged=is_paged)
+
+    def _source_of(self, node: Node, group: GroupId, offered: OfferedMove, *, is_paged: bool) -> MoveSource:
+        if is_paged and offered.data.startswith(PAGED_OFFER):
+            history = RemoteHistory.paged(offered.data, lambda _, request: self._list_periods(node, request))
+            head = history.manifest
+            return MoveSource(node, group, MoveContent(head.covered, head.databases).without_files(), (), history)
+        content = MoveContent.decode(offered.data)
+        if len(offered.paths) != len(content.files):
+            raise MalformedInput(f"{len(offered.paths)} paths for {len(content.files)} files")
+        return MoveSource(node, group, content, offered.paths)
+
+    async def _list_periods(self, node: Node, request: bytes) -> bytes:
+        """A source that needs longer for a checksum still saves it, so a later attempt gets further."""
+        if self._is_me(node):
+            return self._offered_files.list_periods(request)
+        return await self._context.peers.list_periods(node, request, self._call_timeout_ms)
 
 
 def _has_buckets(record: MoveRecord) -> bool:

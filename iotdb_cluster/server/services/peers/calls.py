@@ -235,8 +235,8 @@ class PeerCalls:
         data: bytes = await self.transport.call(source, Port.DATA, "offerStore", arguments, timeout_ms)
         return data
 
-    async def list_periods(self, source: Node, request: bytes) -> bytes:
-        timeout_ms = self._settings.snapshot_timeout_ms
+    async def list_periods(self, source: Node, request: bytes, timeout_ms: int | None = None) -> bytes:
+        timeout_ms = timeout_ms or self._settings.snapshot_timeout_ms
         page: bytes = await self.transport.call(source, Port.DATA, "listPeriods", (request,), timeout_ms)
         return page
 
@@ -247,9 +247,17 @@ class PeerCalls:
         return page
 
     async def pull_move(
-        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None
+        self,
+        source: Node,
+        group: GroupId,
+        move: int,
+        timeout_ms: int,
+        *,
+        fenced: bool,
+        digest: bytes | None = None,
+        is_paged: bool = False,
     ) -> tuple[bytes, tuple[str, ...]]:
-        arguments = (self.header_of(group), move, fenced, digest)
+        arguments = (self.header_of(group), move, fenced, digest, is_paged or None)
         answer = await self.transport.call(source, Port.DATA, "pullMove", arguments, timeout_ms)
         return answer.content, tuple(answer.paths)
 

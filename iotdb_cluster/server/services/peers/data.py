@@ -131,22 +131,23 @@ class DataService(RaftService):
         return encode_record(await present_page(self._member_here(header), asked, self._read_deadline()))
 
     async def pull_move(
-        self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller
+        self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, is_paged: bool | None, caller: Caller
     ) -> structs.PullMoveAnswer:
         """An install in the member's log comes first: its files are served whatever the meta log says."""
         member = self._member_here(header)
         install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
         record = self._node.cluster.state.moves.record(move)
         if install is not None:
-            content, places = member.offers.offer_install(install)
+            offered = member.offers.offer_install(install, is_paged=bool(is_paged))
         elif digest is not None:
             raise RequestError(f"the log of data group {member.group} does not hold this install of move {move} here")
         elif record is None or record.move.role_of(member.group) is None:
             raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
         else:
             check_offer(member.store, self._node.cluster.state, record.move)
-            content, places = await member.offers.offer_move(record, self._read_deadline(), fenced=fenced)
-        return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
+            deadline = self._read_deadline()
+            offered = await member.offers.offer_move(record, deadline, fenced=fenced, is_paged=bool(is_paged))
+        return structs.PullMoveAnswer(content=offered.data, paths=list(offered.paths))
 
     async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:
         """Extension: what the replica of this node has committed, or had when it was dropped."""

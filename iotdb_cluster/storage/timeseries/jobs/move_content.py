@@ -62,18 +62,27 @@ class MoveContent:
 
     def encode(self) -> bytes:
         """Encode the content for an install entry. Equal contents give equal bytes."""
-        return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version).encode()
+        return self.as_manifest().encode()
+
+    def as_manifest(self) -> Manifest:
+        return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version)
 
     @staticmethod
     @lru_cache(4)
     def decode(data: bytes) -> "MoveContent":
         """Decode the result of `encode`. Raise `MalformedInput` if it is damaged. Several steps read each entry."""
         found = Manifest.decode(data)
-        for database in found.databases:
-            digests = {file.digest for file in database.files}
-            if len(digests) < len(database.files):
-                raise MalformedInput(f"{database.path}: two files with one digest")
-        return MoveContent(found.covered, found.databases, found.deletions, found.version)
+        content = MoveContent(found.covered, found.databases, found.deletions, found.version)
+        check_digests(content)
+        return content
+
+
+def check_digests(content: MoveContent) -> None:
+    """Raise `MalformedInput` if two files would get the same name at the target."""
+    for database in content.databases:
+        digests = {file.digest for file in database.files}
+        if len(digests) < len(database.files):
+            raise MalformedInput(f"{database.path}: two files with one digest")
 
 
 def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent:
@@ -115,6 +124,20 @@ def narrowed(pattern: str, database: str) -> str:
 def staged_name(move: int, file: DataFile) -> str:
     """The name of a moved file at the target. It has the digest, because the source's members use different names."""
     return f"{move_prefix(move)}{file.digest.hex()}.parquet"
+
+
+def with_staged_names(move: int, content: MoveContent) -> MoveContent:
+    """The same content, with the names that its files have at the target."""
+
+    def renamed(file: DataFile) -> DataFile:
+        name = staged_name(move, file)
+        return file if file.name == name else replace(file, name=name)
+
+    databases: list[DatabaseContent] = []
+    for database in content.databases:
+        files = sorted(map(renamed, database.files), key=lambda file: (file.version, file.name))
+        databases.append(replace(database, files=tuple(files)))
+    return replace(content, databases=tuple(databases))
 
 
 def move_prefix(move: int) -> str:

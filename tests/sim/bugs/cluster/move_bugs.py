@@ -53,7 +53,7 @@ def rest_is_never_copied(original: Any) -> Any:
     async def for_rest(self: SourceChooser, record: MoveRecord, progress: CopyProgress) -> MoveSource:
         source = await original(self, record, progress)
         bulk = progress.replica.store.staging(record.move.number).content()
-        return source if bulk is None else replace(source, content=bulk, paths=("",) * len(bulk.files))
+        return source if bulk is None else replace(source, content=bulk, paths=("",) * len(bulk.files), history=None)
 
     return for_rest
 
@@ -119,10 +119,11 @@ DISCARD_BUG = Bug("log_keeps_installs_whose_files_are_gone", LoggedInstalls, "la
 
 
 def _staging_record_is_served() -> Bug:
-    """A member serves what it has pulled last, and pulls a move again after a start. Each alone does no harm."""
+    """A member serves the bulk that it has recorded, and pulls a move again after a start."""
 
-    def offer_install(self: FileOffers, install: GroupStep) -> Any:
-        return self._offer_staged(install.move, self._member.store.staging(install.move).content())
+    def offer_install(self: FileOffers, install: GroupStep, *, is_paged: bool = False) -> Any:
+        content = self._member.store.staging(install.move).content()
+        return self._offer_staged(install.move, content, is_paged=is_paged)
 
     second = Bug("logged_move_is_pulled_again", LoggedInstalls, "has_move", lambda self, move: False, 0)
     return Bug("staging_record_is_served", FileOffers, "offer_install", offer_install, budget=5, also=second)
