@@ -192,8 +192,8 @@ class LeadershipTransfer:
         handover = self._handover
         if handover is None or self._state.now_ms < handover.deadline_ms:
             return
-        target = handover.target
-        if target in self._progress and self._progress[target].match_index < self._state.commit_index:
+        target, commit_index = handover.target, self._state.commit_index
+        if target is not None and target in self._progress and self._progress[target].match_index < commit_index:
             self._back_off_from(target)
         self._end()
 
