@@ -140,7 +140,10 @@ def wait_until_settled(cluster: Cluster) -> None:
         before = directories()
         quiet_s = _QUIET_S if time.monotonic() - began_at_s < _LONG_WORK_S else _LONG_QUIET_S
         used_s = cluster.cpu_ms(partial(time.sleep, quiet_s)) / 1000
-        return used_s < _QUIET_SHARE * quiet_s * len(nodes) and directories() == before
+        is_quiet = used_s < _QUIET_SHARE * quiet_s * len(nodes)
+        # On a busy machine, a merge may get hardly any CPU time.
+        is_writing = any(any(node.directory.glob("data/*/*/*.parquet.tmp")) for node in nodes)
+        return is_quiet and not is_writing and directories() == before
 
     wait_for(is_settled, "the nodes have migrated and merged their files", _SETTLE_TIMEOUT_S)
 
