@@ -4,7 +4,7 @@ import resource
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import cycle
 
@@ -17,6 +17,8 @@ from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, UNJOINED_B, A, B,
 from bench.run import Run
 from bench.systems.cluster import Cluster, EarlierRelease
 from bench.systems.system import wait_for
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365
@@ -74,6 +76,9 @@ def joined(run: Run) -> None:
             run.add("files a day before", cluster, history.plant.files_per_day)
             run.add("files a day afterwards", cluster, _file_count(cluster) / days)
             run.add("files against plant A's", cluster, _file_count(cluster) / (days * A.files_per_day))
+            # The newest day is still being filled, so most of its files stay, however long the history is.
+            oldest_count = _files_of_day(cluster, END_MS - days * DAY_MS)
+            run.add("files of the oldest day against plant A's", cluster, oldest_count / A.files_per_day)
             operations.count_of_all(history.plant, days).cpu_ms(cluster)
             operations.daily_means(history.plant, days).cpu_ms(cluster)
 
@@ -159,6 +164,15 @@ def _measure(figures: _Figures, plant: Plant, days: int) -> None:
 def _file_count(cluster: Cluster) -> int:
     """The data files of one node, without that of the silent series."""
     return len(list(cluster.local.nodes[0].directory.glob(f"data/*/{DATABASE}/*.parquet"))) - 1
+
+
+def _files_of_day(cluster: Cluster, begin_ms: int) -> int:
+    directory = cluster.local.nodes[0].directory
+    (database,) = directory.glob(f"data/*/{DATABASE}")
+    with closing(RealDisk(directory, read_only=True)) as disk:
+        manifest = load_manifest(disk, f"data/{database.parent.name}")
+    assert manifest is not None, "the group has flushed"
+    return sum(begin_ms <= file.min_time < begin_ms + DAY_MS for file in manifest.files)
 
 
 def _load(cluster: Cluster, plant: Plant, days: int) -> None:
