@@ -308,6 +308,8 @@ def test_a_move_without_room_is_stuck_until_there_is_some(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(DiskRoom, "copy_room_bytes", lambda room: 0)
         scene.add()
-        assert {"move_stuck"} == kinds(operator.watch_until(lambda found: "move_stuck" in kinds(found)))
+        found = operator.watch_until(lambda found: "move_stuck" in kinds(found))
+        # A majority may link the files of a move without any room. The new node is then behind, too.
+        assert {"move_stuck"} == kinds(found) - {"replica_copying"}
         assert "make room there" in operator.messages
     operator.watch_until_healthy()
