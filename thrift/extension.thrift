@@ -547,6 +547,8 @@ struct ClaimedTagKeys {
   4: required bool separatesPolicies
   /** whether the user may write anywhere in the database; nodes before 0.8.0 leave it out */
   5: optional bool mayWrite
+  /** in place of `found`, if the caller takes additions, and its own claims are all that has changed since its version */
+  6: optional list<PathKeys> added
 }
 
 struct SchemaVersionAnswer {
@@ -669,7 +671,8 @@ service ClientExtension extends rpc.TSIService {
    * As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
    * claim is new, so a gateway can check its cache before each write.
    */
-  ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
+  ClaimedTagKeys claimTagKeys(
+    1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion, 5: bool takesAdditions)
 
   /**
    * From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.

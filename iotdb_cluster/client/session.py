@@ -202,13 +202,19 @@ class Session:
         return found
 
     def claim_tag_keys(
-        self, database: str, claims: Sequence[tuple[str, Sequence[str]]], known_version: int
+        self,
+        database: str,
+        claims: Sequence[tuple[str, Sequence[str]]],
+        known_version: int,
+        *,
+        takes_additions: bool = False,
     ) -> structs.ClaimedTagKeys:
         """`tag_keys` for many paths of a database, for writers of line protocol. See `claimTagKeys` in the IDL."""
         wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
         answer: structs.ClaimedTagKeys
         try:
-            answer = self._call("claimTagKeys", lambda session_id: (session_id, database, wanted, known_version))
+            arguments = database, wanted, known_version, takes_additions
+            answer = self._call("claimTagKeys", lambda session_id: (session_id, *arguments))
         except RemoteError as error:
             if error.type != ApplicationError.UNKNOWN_METHOD:
                 raise

@@ -56,7 +56,7 @@ class LiveDatabase:
         """Create the database if it is missing, and add the tag keys that it lacks."""
         self._calls.call("mergeSchema", self.path, [], group_limit, False)
         if claims := [structs.PathKeys(path=path, keys=keys) for path, keys in tag_keys]:
-            check(self._calls.call("claimTagKeys", self.path, claims, 0).status)
+            check(self._calls.call("claimTagKeys", self.path, claims, 0, False).status)
 
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
         """Create those whose path is free. Returns the series that get no alias, because another one has it."""

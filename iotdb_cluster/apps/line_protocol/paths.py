@@ -44,6 +44,7 @@ class _Database:
     owners: _Owners
     stamp: object = field(default_factory=object)
     """Cached devices are right while the database keeps this object."""
+    owners_bytes: int = 0
 
     def devices_of(self, head: Head) -> list[str]:
         """The possible devices of a line, the best one first."""
@@ -154,14 +155,20 @@ class DevicePaths:
         )
 
     def _refreshed(self, session: Session, known: _Database, claims: Sequence[tuple[str, Sequence[str]]]) -> _Database:
-        answer = session.claim_tag_keys(known.path, claims, known.version)
-        if answer.found is None:
+        answer = session.claim_tag_keys(known.path, claims, known.version, takes_additions=True)
+        listed = answer.found if answer.added is None else answer.added
+        if listed is None:
             return known
-        owners = {(each.path, len(each.keys)): tuple(each.keys) for each in answer.found}
+        owners = {(each.path, len(each.keys)): tuple(each.keys) for each in listed}
         size = sum([len(path) + sum(map(len, keys)) + _BYTES_PER_ENTRY for (path, _), keys in owners.items()])
-        stamp = known.stamp if known.owners.items() <= owners.items() else object()
-        found = _Database(known.path, answer.version, owners, stamp)
-        return self._databases.put(known.path, found, size + known.path.__sizeof__() + _BYTES_PER_ENTRY)
+        if answer.added is not None:
+            found = _Database(
+                known.path, answer.version, {**known.owners, **owners}, known.stamp, known.owners_bytes + size
+            )
+        else:
+            stamp = known.stamp if known.owners.items() <= owners.items() else object()
+            found = _Database(known.path, answer.version, owners, stamp, size)
+        return self._databases.put(known.path, found, found.owners_bytes + known.path.__sizeof__() + _BYTES_PER_ENTRY)
 
     def _claimed(
         self, session: Session, database: _Database, heads: Iterable[Head]

@@ -225,3 +225,18 @@ def test_errors_have_the_fields_of_each_version(http, database):
     (line,) = http.post("/api/v3/write_lp", "m v=1\noops", db=database).json["data"]
     assert (2, True) == (line["line_number"], "has no fields" in line["error_message"])
     assert "contains the character '\\n'" in write(http, "a\nb", "m v=1")
+
+
+def test_a_claim_is_answered_with_its_additions_unless_another_writer_has_changed_the_keys(session, database):
+    def claim(name, version, key="area"):
+        claims = [(f"root.{database}.{name}", [key])]
+        return session.claim_tag_keys(f"root.{database}", claims, version, takes_additions=True)
+
+    def names(listed):
+        return listed and [(each.path.rpartition(".")[2], *each.keys) for each in listed]
+
+    first = claim("a", 0)
+    second = claim("b", first.version)
+    assert (None, [("b", "area")]) == (names(second.found), names(second.added))
+    late = claim("b", first.version, key="zone")
+    assert ([("a", "area"), ("b", "area")], None) == (names(late.found), names(late.added))

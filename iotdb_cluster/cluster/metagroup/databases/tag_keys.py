@@ -12,7 +12,7 @@ TIMESERIES frees those that no series needs any more.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from hashlib import blake2b
@@ -84,6 +84,11 @@ class TagKeys:
         else:
             entries = sorted([*entries, *new.values()])
         return TagKeys(tuple(entries))
+
+    def added_to(self, earlier: "TagKeys", claims: Sequence[PathKeys]) -> list[PathKeys] | None:
+        """The claims that have taken effect since `earlier`. None if anything else has changed."""
+        added = [claim for claim in dict.fromkeys(claims) if claim in self._between(claim[0], claim[0] + "\0")]
+        return added if earlier.after_claims(added) == self else None
 
     def after_changes(self, changes: TagKeyChanges) -> "TagKeys":
         freed = {(record.path, record.keys) for record in changes.freed}

@@ -167,7 +167,13 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
 
     async def claim_tag_keys(
-        self, session_id: int, database: str, claims: Sequence[structs.PathKeys], known_version: int, session: Session
+        self,
+        session_id: int,
+        database: str,
+        claims: Sequence[structs.PathKeys],
+        known_version: int,
+        takes_additions: bool | None,
+        session: Session,
     ) -> structs.ClaimedTagKeys:
         """Extension: `tag_keys` for many paths. Without claims, it asks no other node."""
         database = paths.stored_path(database)
@@ -177,6 +183,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
                 with suppress(RequestError):
                     allowed.append(self._claim(paths.stored_path(each.path), each.keys, session))
+        before = self._node.cluster.ready_state().tag_keys
         if allowed:
             with suppress(TooManySeries):  # The lines of the measurements that exist must still be written.
                 await self._writes.databases.claim_tag_keys(allowed, self._deadline())
@@ -184,10 +191,14 @@ class ClientService(ClientCalls[structs.TSStatus]):
         # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
         may_write = Permissions(self._node, session).may_write_in(database)
         is_told = known.version != known_version and (may_write or not self._node.context.settings.require_read_schema)
+        added = None
+        if is_told and takes_additions and before.version == known_version:
+            added = known.added_to(before, [claim for claim in allowed if paths.is_prefix(database, claim[0])])
         return structs.ClaimedTagKeys(
             status=self._done,
             version=known.version,
-            found=_path_keys(known.below(database)) if is_told else None,
+            found=_path_keys(known.below(database)) if is_told and added is None else None,
+            added=None if added is None else _path_keys(added),
             separatesPolicies=self._writes.databases.separates_policies(database),
             mayWrite=may_write,
         )
