@@ -45,6 +45,9 @@ class Story:
         """The points that the centre has had, and that the edge has not deleted."""
         self.dropped = set()
         """The series that were deleted. Their results are left to the points of the new series."""
+        self.open_windows = set()
+        """The series and windows in which a DELETE has named a lost point that may or may not have expired."""
+        self.lost_spans = []
         self.backups = []
         self.ttl_ms = None
         self.expired = 0
@@ -84,10 +87,12 @@ class Story:
         return self.edge.start + self.random.randrange(0, HISTORY_MS, 2_500)
 
     def insert(self, series, time, node=None):
-        text = f"INSERT INTO {RAW}.{series.removesuffix('.s')}(time, s) VALUES ({time}, 1)"
+        # A frozen result counts as a loss only if it differs. With these values, other points give another sum.
+        value = 2 ** (time // 2_500 % 4)
+        text = f"INSERT INTO {RAW}.{series.removesuffix('.s')}(time, s) VALUES ({time}, {value})"
         refusal = self.edge.attempt(text, node or self.random.choice(self.edge.nodes))
         if refusal is None:
-            self.counted[series, time] = 1
+            self.counted[series, time] = value
             self.present.add((series, time))
         else:
             assert refusal.code == StatusCode.OUT_OF_TTL_ERROR or isinstance(refusal, TooManySeries), refusal
@@ -110,6 +115,8 @@ class Story:
             for key in named:
                 if key in before or key[1] > self.expired:
                     del self.counted[key]
+                elif any(lost.first <= key[1] <= lost.last for lost in self.lost_spans):
+                    self.open_windows.add((key[0], key[1] - key[1] % FINE_MS))
 
     def delete_at_lagging_node(self):
         """The replica has not heard of the new series below the pump."""
@@ -158,6 +165,7 @@ class Story:
         first = self.any_time()
         if lost := lose_files(self.edge, RAW, Span(first, first + 60_000)):
             self.present -= {key for key in before if lost.first <= key[1] <= lost.last} - self.edge.content().keys()
+            self.lost_spans.append(lost)
             self.backups.append((lost, {key for key in self.counted if lost.first <= key[1] <= lost.last}))
 
     def merge(self):
@@ -187,11 +195,12 @@ class Story:
             found = self.edge.points(f"root.fine.{series.removesuffix('.s')}")
             expected = {}
             for time in (time for own, time in self.counted if own == series):
-                expected[time - time % FINE_MS] = expected.get(time - time % FINE_MS, 0) + 1
+                expected[time - time % FINE_MS] = expected.get(time - time % FINE_MS, 0) + self.counted[series, time]
             for time in {*expected, *found}:
                 is_listed = any(loss.first < time + FINE_MS and time <= loss.last for loss in self.edge.queries.losses)
                 is_right = expected.get(time) == found.get(time)
-                assert is_right or is_listed, f"the result of {series} at {time - self.edge.start} {GONE}"
+                is_named = (series, time) in self.open_windows
+                assert is_right or is_listed or is_named, f"the result of {series} at {time - self.edge.start} {GONE}"
                 right += is_right
         return right
 
