@@ -173,8 +173,7 @@ class Story:
             lost, saved = self.backups.pop()
             saved |= {key for key in self.counted if lost.first <= key[1] <= lost.last}
             for series, time in sorted(saved - self.edge.content().keys()):
-                if time > self.expired:
-                    self.insert(series, time)
+                self.insert(series, time)
             report_refill(self.edge, RAW, lost)
 
     def send(self):

@@ -84,6 +84,17 @@ def test_after_a_refill_the_late_point_counts_and_its_loss_is_withdrawn():
     assert (scene.sums("d", FINE_MS), []) == (scene.results(), scene.losses())
 
 
+def test_a_refill_leaves_the_loss_of_a_late_point_that_has_expired_meanwhile():
+    scene = LossScene()
+    scene.write("d", [scene.windows[3] + 1])
+    scene.come_to_rest()
+    scene.expire_before("root.raw", scene.windows[5])
+    scene.run_ms(20_000)
+    report_refill(scene, "root.raw", scene.lost)
+    assert scene.results_before[scene.windows[3]] == scene.results()[scene.windows[3]]
+    assert (LossCause.POINTS_MISSING, scene.windows[3], scene.windows[4]) in scene.losses()
+
+
 def test_a_lost_value_that_would_hold_freezes_the_windows_up_to_the_next_point():
     scene = LossScene(FINE.replace("sum(*)", "time_weighted_sum(*, 'max_gap'='30s')"))
     scene.write("d", [scene.windows[6] + 5_000, scene.windows[6] + 25_000], 3)

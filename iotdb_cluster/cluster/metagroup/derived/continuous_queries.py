@@ -231,7 +231,10 @@ class ContinuousQueries:
         return self._with(changed)
 
     def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
-        """Compute the refilled times again. The runs list those losses again that are still true."""
+        """Compute the refilled times again. The runs list those losses again that are still true.
+
+        A loss stays if its points may have expired, because no run could find it again.
+        """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
         )
@@ -239,14 +242,17 @@ class ContinuousQueries:
         lost = [one.span for record in mended for one in record.ranges]
         spans = [span for one in change.refilled for span in within(lost, one.span)]
         names = {query.name for query in self.readers_of(change.database)}
-        withdrawn = [
+        refilled = [
             loss
             for loss in self.losses
             if loss.owner in names
             and loss.cause is LossCause.POINTS_MISSING
             and within(spans, Span(loss.first, loss.last))
         ]
-        spans += [Span(loss.first, loss.last) for loss in withdrawn]
+        spans += [Span(loss.first, loss.last) for loss in refilled]
+        sources = [change.database + BELOW]
+        expiries = [time for rule, time in self.expired if overlap(sources, [rule.removesuffix(BELOW) + BELOW])]
+        withdrawn = [loss for loss in refilled if all(loss.first > time for time in expiries)]
         after = replace(after, losses=tuple(loss for loss in self.losses if loss not in withdrawn))
         return after.after_changes(PointsChanged(change.database, tuple(spans)), notes_late=True)
 
