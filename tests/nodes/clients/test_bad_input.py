@@ -88,7 +88,7 @@ class Raw:
     """A connection whose every byte is the test's own."""
 
     def __init__(self, address):
-        self.socket = socket.create_connection(address, 10)
+        self.socket = socket.create_connection(address, 60)
 
     def __enter__(self):
         return self

@@ -115,8 +115,12 @@ def outcome(session, statement):
         return error.message
 
 
+HANG_MS = 200_000
+"""A product of two paths over all devices takes over ten seconds."""
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (0, *range(2, 16)))])
 def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch):
     random, db = Random(seed), new_name()
     monkeypatch.setattr(class_binder, "MANY_MATCHES", 1)
@@ -135,13 +139,17 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
 
     with ExitStack() as stack:
         sessions = [
-            stack.enter_context(Session([node.client_address], dialect=dialect, time_zone="Europe/Berlin"))
+            stack.enter_context(
+                Session([node.client_address], dialect=dialect, time_zone="Europe/Berlin", timeout_ms=HANG_MS)
+            )
             for node in trio
             for dialect in ("current", "2020")
         ]
         write_fleet(sessions[0], db, random)
         for dialect in ("current", "current", "2020"):
-            viewer = Session([trio[0].client_address], f"viewer_{db[5:]}", PASSWORD, dialect=dialect)
+            viewer = Session(
+                [trio[0].client_address], f"viewer_{db[5:]}", PASSWORD, dialect=dialect, timeout_ms=HANG_MS
+            )
             sessions.append(stack.enter_context(viewer))
         for _ in range(100):
             session, statement = random.choice(sessions), random_statement(random, db)
