@@ -46,12 +46,12 @@ class _WantedSeries:
         self.table = table
         self.devices: Positions = places[table.device_of]
         self._widened = pages.reader.widened
-        self._last_matches: tuple[bytes, _Matches] | None = None
+        self._last_matches: tuple[tuple[bytes, int], _Matches] | None = None
         """Consecutive summaries mostly have the same series."""
 
     def matches_in(self, summary: Summary) -> _Matches:
-        if self._last_matches is None or self._last_matches[0] != summary.index.series_digest:
-            self._last_matches = summary.index.series_digest, self._matches(summary.series())
+        if self._last_matches is None or self._last_matches[0] != summary.index.series_key:
+            self._last_matches = summary.index.series_key, self._matches(summary.series())
         return self._last_matches[1]
 
     def _matches(self, stored: StoredSeries) -> _Matches:

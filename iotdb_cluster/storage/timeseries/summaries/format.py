@@ -98,11 +98,18 @@ class SummaryIndex:
     counts_rows: bool
     series_count: int
     series_digest: bytes
-    """Most summaries of a database have the same series, and share one list of them in memory."""
     series_bytes: tuple[int, int]
     packed_sources: bytes
     totals: Blocks
     hours: Blocks | None
+
+    @property
+    def series_key(self) -> tuple[bytes, int]:
+        """Most summaries of a database have the same series, and share one list of them in memory.
+
+        The digest alone does not identify a list, because packed codes do not include their number.
+        """
+        return self.series_digest, self.series_count
 
     @property
     def source_count(self) -> int:

@@ -94,13 +94,13 @@ class SilenceSearch:
         if end is not None:
             return end
         pieces = self._pieces
-        lacking = {pieces[begin].summary.index.series_digest}
+        lacking = {pieces[begin].summary.index.series_key}
         end = begin
         while end + 1 < len(pieces) and pieces[end].last + 1 == pieces[end + 1].first:
             summary = pieces[end + 1].summary
-            if summary.index.series_digest not in lacking and len(summary.series().namesakes(series)[1]):
+            if summary.index.series_key not in lacking and len(summary.series().namesakes(series)[1]):
                 break
-            lacking.add(summary.index.series_digest)
+            lacking.add(summary.index.series_key)
             end += 1
         return self._ends.put(key, end)
 

@@ -57,14 +57,14 @@ class Summary:
 
     def series(self) -> StoredSeries:
         index = self.index
-        found: StoredSeries | None = self._cache.get(index.series_digest)
+        found: StoredSeries | None = self._cache.get(index.series_key)
         if found is None:
             with self._noticing_failure():
                 data = self._bytes(*index.series_bytes)
                 if digest_of(data) != index.series_digest:
                     raise MalformedInput("the series of a summary have a wrong checksum")
                 found = StoredSeries.decode(data, index.series_count)
-            self._cache.put(index.series_digest, found, found.size_bytes)
+            self._cache.put(index.series_key, found, found.size_bytes)
         return found
 
     def runs(self, numbers: Positions, names: Collection[str] = (), *, by_hour: bool = False) -> RunStatistics:
