@@ -7,7 +7,7 @@ of the files that it came with, and gets a new number. `tests/models/partial_cop
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import groupby
 
 from iotdb_cluster.storage.timeseries.history.periods import Period, clipped
@@ -53,8 +53,6 @@ def _renumbered(
     before = sorted(needed, key=lambda deletion: deletion.number)
     numbers = [deletion.number for deletion in before]
     files = [
-        replace(file, clean=first_number - 1 + bisect_right(numbers, file.clean))
-        for period in run
-        for file in period.files
+        file.with_clean(first_number - 1 + bisect_right(numbers, file.clean)) for period in run for file in period.files
     ]
     return files, [clipped(deletion, first, last, number) for number, deletion in enumerate(before, first_number)]

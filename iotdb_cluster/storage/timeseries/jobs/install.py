@@ -138,7 +138,7 @@ def _with_deletions_from(first_number: int, manifest: Manifest) -> Manifest:
     """The same content, with deletions whose numbers begin at `first_number` instead of 1."""
     shift = first_number - 1
     databases = [
-        replace(database, files=tuple(replace(file, clean=file.clean + shift) for file in database.files))
+        replace(database, files=tuple(file.with_clean(file.clean + shift) for file in database.files))
         for database in manifest.databases
     ]
     deletions = [replace(deletion, number=deletion.number + shift) for deletion in manifest.deletions]

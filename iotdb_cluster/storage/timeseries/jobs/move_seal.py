@@ -33,7 +33,7 @@ def encode_seal(content: MoveContent, record: bytes) -> bytes:
     fates: list[tuple[bool, int]] = []
     for file in recorded:
         sealed = new.get((file.database, file.digest))
-        if sealed is not None and sealed == _with_clean(file, sealed.clean):
+        if sealed is not None and sealed == file.with_clean(sealed.clean):
             del new[file.database, file.digest]
             fates.append((True, sealed.clean))
         else:
@@ -71,8 +71,4 @@ def _kept_files(context: bytes, record: bytes) -> Iterator[DataFile]:
     for count, is_kept, clean in runs:
         run = list(islice(remaining, count))
         if is_kept:
-            yield from (_with_clean(file, clean) for file in run)
-
-
-def _with_clean(file: DataFile, clean: int) -> DataFile:
-    return file if file.clean == clean else replace(file, clean=clean)
+            yield from (file.with_clean(clean) for file in run)

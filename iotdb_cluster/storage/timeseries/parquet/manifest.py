@@ -11,7 +11,7 @@ import json
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any
 
@@ -84,6 +84,10 @@ class DataFile:
     def directory_path(self) -> str:
         """Path inside the group's directory."""
         return f"{self.database}/{self.name}"
+
+    def with_clean(self, clean: int) -> "DataFile":
+        """The file under another numbering of deletions. Most files keep their number, and then no copy is made."""
+        return self if self.clean == clean else replace(self, clean=clean)
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,7 @@ def surveyed(file: DataFile, index: FileIndex, deletions: Sequence[Deletion] = (
         return file
     counts = [(each, _deleted_rows(index, each)) for each in late]
     if not any(rows for _, rows in counts):
-        return replace(file, clean=clean)
+        return file.with_clean(clean)
     deleted = DeletedRows(
         rows=sum([rows for _, rows in counts]),
         expired=sum([rows for each, rows in counts if each.since == LEAST_TIME and _has_all_devices(each, file)]),
