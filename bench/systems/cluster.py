@@ -110,8 +110,8 @@ class Cluster(System):
         return node
 
     def cpu_s_by_node(self) -> list[float]:
-        """The CPU time of each node so far."""
-        return [process_cpu_s(node.pid) for node in self.local.nodes if node.pid]
+        """The CPU time so far of each node that runs."""
+        return [process_cpu_s(node.pid) for node in self.local.nodes if node.pid and node.is_running]
 
     def cpu_s(self) -> float:
         return sum(self.cpu_s_by_node())

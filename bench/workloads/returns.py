@@ -1,33 +1,33 @@
 """The bytes of a return, a repair and a backup from another replica, with a short and a long history."""
 
-import itertools
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
-import numpy as np
 import psutil
-import pyarrow as pa
 
-from bench import writers
 from bench.answers import check
 from bench.load import Load
 from bench.run import Run
 from bench.systems.cluster import TIMEOUT_MS, Cluster
 from bench.systems.system import wait_for
+from bench.workloads.random_history import (
+    COUNT,
+    DEVICES,
+    HISTORY_FACTOR,
+    REQUESTS,
+    ROWS,
+    data_bytes,
+    data_files,
+    paced_rows,
+    write_history,
+)
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 
-DEVICES, FIELDS, ROWS = 500, 10, 60
-"""The size of one request. Its values are random, so it takes 2.4 MB in files."""
-REQUESTS = 850
 MISSED_REQUESTS = 20
-HISTORY_FACTOR = 10
-PAUSE_S = 0.1
 WAIT_S = 3_600
 
 
@@ -46,17 +46,16 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int, missed: 
     cluster.restart(empty=True, log_keep_mb=1)
     leader = cluster.leader_of("plant")
     node = next(each for each in cluster.local.nodes if each is not leader)
-    _write(cluster, range(requests))
-    history_bytes = sum(file.stat().st_size for file in _data_files(node))
-    run.add(f"{name}, MB", cluster, history_bytes / 1e6)
+    write_history(cluster, range(requests))
+    run.add(f"{name}, MB", cluster, data_bytes(node) / 1e6)
 
     cluster.local.kill(node)
-    _write(cluster, range(requests, requests + missed))
+    write_history(cluster, range(requests, requests + missed))
     return_bytes = _cost_of_start(cluster, node, lambda: True)
     run.add(f"{name}, written for a return, MB", cluster, return_bytes / 1e6)
 
     cluster.local.kill(node)
-    damaged = min(_data_files(node), key=lambda file: file.name)
+    damaged = min(data_files(node), key=lambda file: file.name)
     run.add(f"{name}, the damaged file, MB", cluster, damaged.stat().st_size / 1e6)
     with damaged.open("r+b") as file:
         file.seek(-20, 2)
@@ -64,16 +63,15 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int, missed: 
     repair_bytes = _cost_of_start(cluster, node, lambda: not damaged.exists())
     run.add(f"{name}, written for its repair, MB", cluster, repair_bytes / 1e6)
 
-    count = "SELECT count(s0) FROM root.plant.line.* GROUP BY LEVEL = 1"
     with (
         Session([(node.ip, node.client_port)], timeout_ms=TIMEOUT_MS, dialect="current") as session,
-        session.query(count) as result,
+        session.query(COUNT) as result,
     ):
         check(result.to_arrow(), [(requests + missed) * DEVICES * ROWS], "the count after the repair")
 
     first_backup_bytes = _backup_bytes(cluster, leader)
     cluster.local.kill(leader)
-    _write(cluster, range(requests + missed, requests + 2 * missed))
+    write_history(cluster, range(requests + missed, requests + 2 * missed))
     added_bytes = _backup_bytes(cluster, node) - first_backup_bytes
     run.add(f"{name}, added by the next backup while its source is off, MB", cluster, added_bytes / 1e6)
     return return_bytes
@@ -85,16 +83,6 @@ def _backup_bytes(cluster: Cluster, node: LocalNode) -> int:
     command = ["-m", "iotdb_cluster.cli.main", "backup", str(destination), "--node", f"{node.ip}:{node.client_port}"]
     subprocess.run([sys.executable, *command], cwd=cluster.source_directory, check=True, stdout=subprocess.DEVNULL)
     return sum(file.stat().st_size for file in destination.glob("files/*/*"))
-
-
-def _write(cluster: Cluster, requests: range) -> None:
-    random = np.random.default_rng(requests.start)
-    devices = pa.array([f"d{number:03}" for number in range(DEVICES)]).take(np.repeat(np.arange(DEVICES), ROWS))
-    for number in requests:
-        times = writers.BEGIN_MS + 1_000 * np.tile(number * ROWS + np.arange(ROWS), DEVICES)
-        values = {f"s{field}": random.normal(20, 5, len(times)) for field in range(FIELDS)}
-        cluster.session.insert_table(pa.table({"device": devices, "time": times, **values}), prefix="root.plant.line")
-    cluster.flush()
 
 
 def _cost_of_start(cluster: Cluster, node: LocalNode, is_repaired: Callable[[], bool]) -> int:
@@ -109,20 +97,8 @@ def _cost_of_start(cluster: Cluster, node: LocalNode, is_repaired: Callable[[], 
         applied = {group.header: group.last_applied for group in report.groups}
         return all(applied.get(header, -1) >= index for header, index in committed.items())
 
-    with Load([partial(_paced_rows, [(each.ip, each.client_port) for each in others])]) as load, load.burst():
+    with Load([partial(paced_rows, [(each.ip, each.client_port) for each in others], 1)]) as load, load.burst():
         cluster.local.start_node(node)
         wait_for(has_caught_up, f"{node.name} has caught up", WAIT_S)
     written_bytes: int = psutil.Process(node.pid).io_counters().write_chars
     return written_bytes
-
-
-def _paced_rows(nodes: list[tuple[str, int]]) -> Iterator[None]:
-    with Session(nodes, timeout_ms=TIMEOUT_MS, repeatable=True) as session:
-        for time_ms in itertools.count(time.time_ns() // 1_000_000):
-            session.insert_rows([("root.plant.probe", time_ms, ["s0"], [1.5])])
-            time.sleep(PAUSE_S)
-            yield
-
-
-def _data_files(node: LocalNode) -> list[Path]:
-    return list(node.directory.glob("data/*/root.plant/*.parquet"))
