@@ -29,6 +29,8 @@ def write_history(cluster: Cluster, requests: range) -> None:
         times = writers.BEGIN_MS + 1_000 * np.tile(number * ROWS + np.arange(ROWS), DEVICES)
         values = {f"s{field}": random.normal(20, 5, len(times)) for field in range(FIELDS)}
         cluster.session.insert_table(pa.table({"device": devices, "time": times, **values}), prefix="root.plant.line")
+    # On a slow machine, FLUSH would time out behind the merge of a whole partition.
+    cluster.wait_until_idle()
     cluster.flush()
 
 
