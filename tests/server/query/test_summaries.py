@@ -89,6 +89,38 @@ def test_a_point_in_memory_ends_the_silence_of_a_series(aged):
         aged.flush()
 
 
+def with_late_series():
+    """The last series of the last device begins with the third summary. Its list of series packs like the second's."""
+    aged = AgedStore(0)
+    for day in range(1, 14):
+        times = list(range(day * DAY, (day + 1) * DAY))
+        aged.write_rows(PUMPS[0], times)
+        if day < 8:
+            aged.write(tablet(PUMPS[1], {"heat": (HEAT[1], [*map(float, times)])}, times))
+        else:
+            aged.write_rows(PUMPS[1], times)
+        aged.flush()
+    assert 3 == summarize(aged)
+    with aged.store.pinned_files("root.a") as (files, _):
+        _, second, third = aged.store.summaries.coverage("root.a", files).summaries
+    assert second.index.series_digest == third.index.series_digest
+    assert second.index.series_count + 1 == third.index.series_count
+    return aged.started()
+
+
+def test_a_sum_has_a_series_that_only_lengthens_the_list_of_a_summary():
+    aggregation = Aggregation([0], (Partial(PartialFunction.SUM, LOAD),), 0)
+    scan = DeviceScan(PUMPS[1:], None, LEAST_TIME, GREATEST_TIME, RowChoice.ALL, aggregation=aggregation)
+    sums = [value for _, _, cells in answer_of(with_late_series(), scan) for value in cells.values()]
+    assert sum(range(8 * DAY, 14 * DAY)) == sum(sums)
+
+
+def test_a_reader_does_not_skip_a_series_that_only_lengthens_the_list_of_a_summary():
+    with closing(with_late_series().open_series(f"{PUMPS[1]}.load")) as reader:
+        times, _ = reader.next_batch(14 * DAY)
+    assert list(range(8 * DAY, 14 * DAY)) == times.tolist()
+
+
 def test_deleted_points_do_not_return_from_a_summary(aged):
     aged.write(DeletePlan(4 * DAY + 1, f"{PUMPS[0]}.load"))
     assert sum(TIMES[4 * DAY + 2 :]) == total(aged)
