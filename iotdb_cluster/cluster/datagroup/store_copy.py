@@ -28,7 +28,7 @@ from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, Re
 from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
-from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
+from iotdb_cluster.storage.timeseries.parquet.aside import free_aside_path, is_kept_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -207,13 +207,13 @@ class StoreCopy:
     async def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
         """Nobody knows which replica is right, so this one's points must survive the copy."""
         disk, path = self._context.disk, f"{self._store.history.directory}/{file.directory_path}"
-        aside = f"{ASIDE_DIRECTORY}/{path}"
 
         async def read(offset: int) -> bytes:
             return disk.read(path, offset, PULL_BYTES)
 
-        if disk.exists(aside):
+        if is_kept_aside(disk, path, file):
             return
+        aside = free_aside_path(disk, path)
         if not disk.link(path, aside):
             try:
                 await pull_file(disk, file, aside, space_limit.applied_to(read))

@@ -3,6 +3,7 @@
 import contextlib
 from dataclasses import replace
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +17,7 @@ from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
+from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.backlog import Span
@@ -376,6 +378,33 @@ def test_files_on_which_replicas_disagree_are_kept_aside():
     follower.reopen()
     assert [2, 3] == absence.catch_up()
     assert sorted(file.name for file in disputed.files) == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
+
+
+def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica():
+    absence = Absence(disk=SimDisk(Random(1)))
+    follower, disk = absence.follower, absence.follower.disk
+    absence.miss(day(3, value=2))
+    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    path = f"{DIRECTORY}/{files_of(follower)[1].directory_path}"
+    content = disk.read(path)
+    disk.write_durably(f"damaged/{path}", b"of an earlier replica")
+    source = Source(absence.leader.store, absence.leader.disk)
+    with pytest.raises(OutcomeUnknown):
+        copy(source, follower.store, disk, before_install=Mock(side_effect=OutcomeUnknown("no install")))
+    copy(source, follower.store, disk)
+    kept = [disk.read(each) for each in disk.files() if each.startswith("damaged/")]
+    assert sorted([b"of an earlier replica", content]) == sorted(kept)
+
+
+def test_a_damaged_file_does_not_replace_a_namesake_that_was_kept_aside():
+    bench = replica(days_per_flush=DAYS, disk=SimDisk(Random(1)))
+    disk = bench.disk
+    path = f"{DIRECTORY}/{files_of(bench)[0].directory_path}"
+    disk.write_durably(f"damaged/{path}", b"of an earlier replica")
+    disk.write_durably(path, b"damaged now")
+    set_aside(disk, DIRECTORY)
+    kept = [disk.read(each) for each in disk.files() if each.startswith("damaged/")]
+    assert [b"damaged now", b"of an earlier replica"] == sorted(kept)
 
 
 def test_a_dispute_that_is_named_while_files_are_pulled_counts():

@@ -34,7 +34,7 @@ from iotdb_cluster.errors import Busy, Corruption, FileDamaged, MalformedInput, 
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
+from iotdb_cluster.storage.timeseries.parquet.aside import move_aside
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
@@ -261,7 +261,7 @@ class RepairController:
             await self._close_replica(group, covered)
             # The directory changes from here on, so a further attempt must open it again.
             self._damaged[group].damaged_store = None
-            self._set_aside(self._damaged[group].damage.path)
+            move_aside(context.disk, self._damaged[group].damage.path)
             store.install(result.manifest, result.staged)
         if self._damaged[group].store is None:
             store = self._opened_again(group)
@@ -348,10 +348,6 @@ class RepairController:
         # Queries in other threads must not take content that was replaced for series without points.
         member.slots.states = GroupSlots()
         return True
-
-    def _set_aside(self, path: str) -> None:
-        if self._context.disk.exists(path):
-            self._context.disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
 
     def _opened_again(self, group: GroupId) -> GroupStore:
         """Open a repaired store as a start would. That may find damage in a kept file, which needs another repair."""

@@ -4,8 +4,8 @@ from collections.abc import Container, Iterator
 from dataclasses import replace
 
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.parquet.aside import move_aside
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored
-from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
 from iotdb_cluster.storage.timeseries.parquet.manifest import (
     MANIFEST_FILE,
     MANIFEST_VERSION,
@@ -95,9 +95,7 @@ def set_aside(disk: Disk, directory: str) -> list[DataFile]:
     manifest = current_manifest(disk, directory)
     damaged = [file for file, _ in damaged_files(disk, directory, manifest)]
     for file in damaged:
-        path = f"{directory}/{file.directory_path}"
-        if disk.exists(path):
-            disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
+        move_aside(disk, f"{directory}/{file.directory_path}")
     if damaged:
         save_manifest(disk, directory, without_files(manifest, damaged))
     return damaged

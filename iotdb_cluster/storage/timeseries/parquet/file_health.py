@@ -4,9 +4,6 @@ from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import Corruption
 
-ASIDE_DIRECTORY = "damaged"
-"""Damaged files are kept here, under the same path."""
-
 
 @dataclass(frozen=True, slots=True)
 class FileHealth:
