@@ -24,6 +24,7 @@ from iotdb_cluster.storage.timeseries.parquet.merging import merged
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import verified_index, verify_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.periods import Checksum
 
@@ -121,7 +122,8 @@ class PeriodChecksums:
         self, period: Period, files: Sequence[Indexed], selection: _Selection, check_stop: Callable[[], None]
     ) -> Checksum:
         total = Checksum()
-        for related in _by_common_devices(files):
+        # Only files with a common device can replace each other's points.
+        for related, _ in connected_sets(files, lambda each: each[1].devices):
             for rows in self._visible_rows(period, related, selection):
                 total += checksum_of(rows)
                 check_stop()
@@ -190,17 +192,3 @@ def _affected_in(period: Period, files: Sequence[Indexed]) -> _Selection:
                 devices.update(index.devices[at] for at in np.flatnonzero(is_affected).tolist())
                 names.update(index.columns if name == WILDCARD else (name,))
     return _Selection(frozenset(devices), frozenset(names))
-
-
-def _by_common_devices(files: Sequence[Indexed]) -> list[list[Indexed]]:
-    """Divide files so that no device is in two sets. Only the files of one set can replace each other's points."""
-    sets: list[tuple[set[str], list[int]]] = []
-    for place, (_, index) in enumerate(files):
-        devices, places = set(index.devices), [place]
-        related = [each for each in sets if not devices.isdisjoint(each[0])]
-        for each in related:
-            sets.remove(each)
-            devices |= each[0]
-            places += each[1]
-        sets.append((devices, places))
-    return [[files[place] for place in sorted(places)] for _, places in sets]

@@ -18,6 +18,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState, load_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.precision import LEAST_TIME
 
 _OLDER_FLUSH_FACTOR = 1.5
@@ -202,14 +203,7 @@ def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[Data
     devices_of: dict[int, set[str]] = {kind: set() for kind in sorted(kinds)}
     for file in files:
         devices_of[load_of(file).kind].update(index_of(file).devices)
-    families: list[tuple[set[int], set[str]]] = []
-    for kind, devices in devices_of.items():
-        members = {kind}
-        for related in [family for family in families if not devices.isdisjoint(family[1])]:
-            families.remove(related)
-            members |= related[0]
-            devices |= related[1]
-        families.append((members, devices))
+    families = connected_sets(list(devices_of), devices_of.__getitem__)
     return [[file for file in files if load_of(file).kind in members] for members, _ in families]
 
 
@@ -220,10 +214,8 @@ def _regions_of(files: list[DataFile], settings: StoreSettings) -> list[list[Dat
     device would have fewer files afterwards.
     """
     buckets_of = {file: b"" if file.facts is None else file.facts.shares.buckets for file in files}
-    regions: list[set[int]] = []
-    for buckets in map(set, dict.fromkeys(buckets_of.values())):
-        related = [region for region in regions if not region.isdisjoint(buckets)]
-        regions = [region for region in regions if region.isdisjoint(buckets)] + [buckets.union(*related)]
+    distinct = list(dict.fromkeys(buckets_of.values()))
+    regions = [region for _, region in connected_sets(distinct, lambda buckets: buckets)]
     apart: list[list[DataFile]] = []
     rest = files
     for region in (region for region in regions if len(regions) > 1 and len(region) >= _REGION_BUCKETS):

@@ -1,0 +1,27 @@
+"""Divides items into the sets that common keys connect."""
+
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import TypeVar
+
+T = TypeVar("T")
+Key = TypeVar("Key", bound=Hashable)
+
+
+def connected_sets(items: Sequence[T], keys_of: Callable[[T], Iterable[Key]]) -> list[tuple[list[T], set[Key]]]:
+    """As many sets as possible without a common key, each with its keys.
+
+    The items of a set keep their order, and the sets are in the order of their last items.
+    """
+    sets: list[tuple[list[int], set[Key]]] = []
+    for place, item in enumerate(items):
+        places = [place]
+        keys = set(keys_of(item))
+        unrelated: list[tuple[list[int], set[Key]]] = []
+        for other_places, other_keys in sets:
+            if keys.isdisjoint(other_keys):
+                unrelated.append((other_places, other_keys))
+            else:
+                places += other_places
+                keys |= other_keys
+        sets = [*unrelated, (places, keys)]
+    return [([items[place] for place in sorted(places)], keys) for places, keys in sets]
