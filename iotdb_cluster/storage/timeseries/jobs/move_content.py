@@ -13,7 +13,13 @@ from itertools import accumulate
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import (
+    MANIFEST_VERSION,
+    OLDEST_FIRST,
+    DatabaseContent,
+    DataFile,
+    Manifest,
+)
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import is_prefix, nodes_of
@@ -135,7 +141,7 @@ def with_staged_names(move: int, content: MoveContent) -> MoveContent:
 
     databases: list[DatabaseContent] = []
     for database in content.databases:
-        files = sorted(map(renamed, database.files), key=lambda file: (file.version, file.name))
+        files = sorted(map(renamed, database.files), key=OLDEST_FIRST)
         databases.append(replace(database, files=tuple(files)))
     return replace(content, databases=tuple(databases))
 
@@ -185,7 +191,7 @@ def translated(content: MoveContent, move: int, next_deletion: int, next_created
     databases: list[DatabaseContent] = []
     for database in content.databases:
         own = tuple([run._replace(created=places[run.created]) for run in database.runs])
-        files = sorted(map(file_here, database.files), key=lambda file: (file.version, file.name))
+        files = sorted(map(file_here, database.files), key=OLDEST_FIRST)
         databases.append(replace(database, runs=own, files=tuple(files)))
     renumbered = tuple(replace(deletion, number=next_deletion + place) for place, deletion in enumerate(deletions))
     return TranslatedMove(tuple(databases), renumbered)

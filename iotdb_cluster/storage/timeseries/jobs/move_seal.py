@@ -12,15 +12,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
 from itertools import groupby, islice
-from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile, Manifest
 
 _DIGEST_BYTES = 32
 _RUN = struct.Struct(">I?q")
-_OLDEST_FIRST = attrgetter("version", "name")
 
 
 def encode_seal(content: MoveContent, record: bytes) -> bytes:
@@ -55,7 +53,7 @@ def decode_seal(seal: bytes, record: bytes) -> MoveContent:
         if file.database not in files:
             raise MalformedInput(f"a seal keeps a file of {file.database}, but not that database")
         files[file.database].append(file)
-    databases = [replace(each, files=tuple(sorted(files[each.path], key=_OLDEST_FIRST))) for each in changes.databases]
+    databases = [replace(each, files=tuple(sorted(files[each.path], key=OLDEST_FIRST))) for each in changes.databases]
     return MoveContent(changes.covered, tuple(databases), changes.deletions)
 
 

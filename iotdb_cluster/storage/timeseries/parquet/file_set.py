@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
 from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import (
     Load,
     Partition,
@@ -32,7 +32,6 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
-_OLDEST_FIRST = attrgetter("version", "name")
 _FIRST = attrgetter("first")
 
 
@@ -145,15 +144,11 @@ class FileSet:
 
     def between(self, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> list[DataFile]:
         """The files with times from `first` to `last`. The oldest version comes first."""
-        return sorted(self._overlapping(first, last), key=_OLDEST_FIRST)
+        return sorted(self._overlapping(first, last), key=OLDEST_FIRST)
 
     def has_times(self, first: int, last: int) -> bool:
         """True if the times of a file reach into this range."""
         return any(True for _ in self._overlapping(first, last))
-
-    def reaches(self, time: int, *, begun_before: int) -> bool:
-        """True if a file that begins before one time ends at or after another one."""
-        return self.has_times(time, begun_before - 1)
 
     def _overlapping(self, first: int, last: int) -> Iterator[DataFile]:
         for page in self.pages_between(first, last):
@@ -313,7 +308,7 @@ class FileSet:
         self, span: Span, files: list[DataFile], old: Partition | None, state: PartitionState | None
     ) -> Iterator[Partition]:
         """The partitions for all files that begin in a span."""
-        files.sort(key=_OLDEST_FIRST)
+        files.sort(key=OLDEST_FIRST)
         if old is not None and old.state is PartitionState.JOINED:
             yield replace(old, files=tuple(files))
             return
@@ -334,7 +329,7 @@ class FileSet:
 
     def with_joined(self, span: Span, partitions: Sequence[Partition]) -> "FileSet":
         """The set with one partition in place of all those within a span."""
-        files = sorted([file for partition in partitions for file in partition.files], key=_OLDEST_FIRST)
+        files = sorted([file for partition in partitions for file in partition.files], key=OLDEST_FIRST)
         return self.with_partitions(partitions, [Partition(*span, tuple(files), PartitionState.JOINED)])
 
     def with_partitions(self, removed: Iterable[Partition], added: Iterable[Partition]) -> "FileSet":

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import product
+from operator import attrgetter
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, RequestError, UnknownVersion
@@ -88,6 +89,10 @@ class DataFile:
     def with_clean(self, clean: int) -> "DataFile":
         """The file under another numbering of deletions. Most files keep their number, and then no copy is made."""
         return self if self.clean == clean else replace(self, clean=clean)
+
+
+OLDEST_FIRST = attrgetter("version", "name")
+"""The key that sorts data files so that the points of later ones count."""
 
 
 @dataclass(frozen=True, slots=True)

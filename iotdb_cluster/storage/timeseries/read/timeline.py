@@ -2,11 +2,10 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from operator import attrgetter
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
 from iotdb_cluster.storage.timeseries.summaries.coverage import NO_COVERAGE, Coverage
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
@@ -23,7 +22,7 @@ class Stretch(NamedTuple):
     @classmethod
     def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "Stretch":
         """A stretch with distinct files in any order."""
-        return cls(first, last, sorted(files, key=attrgetter("version", "name")))
+        return cls(first, last, sorted(files, key=OLDEST_FIRST))
 
     def narrowed(self, first: int, last: int) -> "Stretch":
         return Stretch(first, last, [file for file in self.files if file.min_time <= last and first <= file.max_time])
