@@ -62,7 +62,6 @@ class ControlLoop:
         series_room: SeriesRoom,
     ) -> None:
         self._introductions = introductions
-        self._context = context
         self._cluster = cluster
         self._groups = groups
         self._replicas = replicas

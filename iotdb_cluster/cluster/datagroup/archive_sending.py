@@ -2,23 +2,17 @@
 
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Verdict
-from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.archive import ArchiveFile, EntryRun, LogArchive
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Node, Term
 
 log = structlog.get_logger()
-
-
-class Member(snapshots.Member, Protocol):
-    context: Context
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +34,7 @@ class ArchiveSender:
     All methods but `_read` are called in a turn.
     """
 
-    def __init__(self, member: Member, archive: LogArchive, snapshot_sender: snapshots.SnapshotSender) -> None:
+    def __init__(self, member: Member, archive: LogArchive, snapshot_sender: SnapshotSender) -> None:
         self._context = member.context
         self._member = member
         self._archive = archive

@@ -5,7 +5,6 @@ from typing import Protocol
 
 from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
-from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
 
@@ -20,7 +19,6 @@ PHASES = 3
 
 
 class Member(snapshots.Member, Protocol):
-    context: Context
     applied: EntryId
 
 

@@ -12,7 +12,6 @@ from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
-from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob, Job
@@ -22,7 +21,6 @@ from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
 
 
 class Member(snapshots.Member, Protocol):
-    context: Context
     slots: HeldSlots
     moves: GroupMoveState
     installs: LoggedInstalls
@@ -50,14 +48,12 @@ class Flusher:
         member: Member,
         sender: snapshots.SnapshotSender,
         is_fence_up: Callable[[], bool],
-        cluster_format: Callable[[], int],
         splits: Callable[[GroupId], Mapping[str, BucketSplit]],
     ) -> None:
         """`is_fence_up` returns True while writers wait behind a fence. Then the flush that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
-        self._cluster_format = cluster_format
         self._splits = splits
         self._job: Job | None = None
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
@@ -96,7 +92,7 @@ class Flusher:
     def _update_store(self) -> None:
         """Tell the store the format and the planned moves, which decide how it writes its files."""
         member, store = self._member, self._member.store
-        if store.use_format(self._cluster_format()):
+        if store.use_format(member.cluster_format):
             self._compactions.reopen(Search.ALL_WORK)
         has_new_splits = store.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.

@@ -7,7 +7,6 @@ import structlog
 from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.raft.events import Compact, Event
-from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.storage.logstore.archive import EntryRun, LogArchive
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, LogIndex
@@ -25,7 +24,6 @@ DEPOSED_MS = 600_000
 
 
 class Member(snapshots.Member, Protocol):
-    context: Context
     installs: LoggedInstalls
 
     def step(self, event: Event) -> None:

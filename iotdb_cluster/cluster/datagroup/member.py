@@ -125,7 +125,7 @@ class DataGroupMember(RaftMember):
         self.room = DiskRoom(context, self.group)
         self.log_keeper = LogKeeper(self, hooks.sender)
         self._archive_sender = ArchiveSender(self, self.log_keeper.archive, hooks.sender)
-        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, lambda: self.cluster_format, hooks.splits)
+        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, hooks.splits)
         self.moves = GroupMoveState(
             self,
             self.slots,

@@ -1,17 +1,14 @@
 """The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content, staged_content
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.cluster.raft.messages import AppendRequest
-from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.cluster.transfer.offers import Offer
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
@@ -32,12 +29,15 @@ INSTALL_WAIT_MS = 10_000
 """A leader waits so long for a follower that responds to take an install. With the bulk, it needs only moments."""
 
 
-class Member(snapshots.Member, Protocol):
-    context: Context
-
-
 class GroupMoveState:
-    """The state of one member. Its methods are called in a turn, unless they say otherwise."""
+    """Applies the steps of moves at one member, and keeps what they need besides the slot states in the log.
+
+    - A leader refuses plans for slots that it does not serve, and flushes as soon as it applies a fence.
+    - A follower refuses an install until it has the files (`installs.py`).
+    - The offers of a source end with the last step of their move.
+
+    Its methods are called in a turn, unless they say otherwise.
+    """
 
     def __init__(
         self,
@@ -60,6 +60,7 @@ class GroupMoveState:
         self._offers: dict[int, list[Offer]] = {}
         self._last_install: LogIndex = 0
         self._awaits_until_ms = 0
+        """Until then, a leader waits for its followers to take the entry `_last_install`."""
 
     def refusals(self, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
         """The plans that must wait for a move, by position. This saves entries without an effect. For any thread."""

@@ -55,6 +55,9 @@ OFFER_NUMBER_MAX = 1 << 62
 
 
 class Member(Protocol):
+    """What all parts of a `DataGroupMember` may use of it. Some parts extend this."""
+
+    context: Context
     group: GroupId
     header: Node | None
     raft: Raft
