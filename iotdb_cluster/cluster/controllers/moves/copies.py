@@ -277,7 +277,7 @@ def _after_lost_file(fetch: Fetch, slots: Sequence[Slot], error: Exception) -> E
     if member.is_closed or states.has_passed(move, slots):
         # The background deletes staged files when a move ends, or with the replica.
         return Busy(f"move {move} ended before all of its files were here")
-    if isinstance(error, FileNotFoundError) and fetch.source.node == member.context.me:
+    if isinstance(error, FileNotFoundError) and fetch.source.is_local:
         return Busy(f"the source of move {move} has removed {error} before it was linked")
     if all(states.state_of(slot).rank >= (move, RANK[MoveStep.INSTALL]) for slot in slots):
         raise error  # The store uses these files already.

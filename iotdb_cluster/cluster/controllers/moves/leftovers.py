@@ -24,7 +24,7 @@ READ_INDEX_INTERVAL_MS = 1_000
 
 
 class MoveLeftovers:
-    """For the thread that copies files.
+    """Deletes the staged files of ended moves once no install can need them. The thread that copies files calls it.
 
     It is not enough that the meta log knows the end of a move. A replica that is behind may still get the install
     entry, and needs the files for it. So the replica first applies all that its group had committed by then.

@@ -83,7 +83,7 @@ class MoveCopier:
         if fetch.source.history is None:
             return fetch
         store = fetch.member.store
-        plan = MovePlan(store, fetch.move, fetch.source.history, fetch.progress, is_local=self._is_local(fetch))
+        plan = MovePlan(store, fetch.move, fetch.source.history, fetch.progress, is_local=fetch.source.is_local)
         source = await plan.applied_to(fetch.source, partial(self._give_way, fetch))
         return replace(fetch, source=source, damaged=plan.damaged_in(source.content))
 
@@ -124,7 +124,7 @@ class MoveCopier:
         """Get these files from their paths at the source. Return the size of the linked ones."""
         progress, staging = fetch.progress, fetch.member.store.staging(fetch.move)
         to_pull, linked_bytes = dict(new), 0
-        for file, path in new.items() if self._is_local(fetch) and progress.may_link else ():
+        for file, path in new.items() if fetch.source.is_local and progress.may_link else ():
             if not staging.disk.link(path, staging.path_of(file)):
                 break
             progress.activity = CopyActivity.PULLING
@@ -147,9 +147,6 @@ class MoveCopier:
             _prepare(fetch, file)
             await self._give_way(fetch)
 
-    def _is_local(self, fetch: Fetch) -> bool:
-        return fetch.source.node.identifier == self._context.me.identifier
-
     async def _give_way(self, fetch: Fetch) -> None:
         if fetch.pace is not Pace.AT_ONCE:
             await self._yield_to_urgent(fetch.move, fetch.pace is Pace.LATE)
@@ -159,7 +156,7 @@ class MoveCopier:
         staging = fetch.member.store.staging(fetch.move)
 
         async def read(offset: int) -> bytes:
-            if self._is_local(fetch):
+            if source.is_local:
                 return self._offered_files.read(path, offset, PULL_BYTES)
             timeout_ms = self.call_timeout_ms
             return await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)

@@ -50,7 +50,9 @@ class PlanInputs(NamedTuple):
     placement: Placement
 
 
-class MovePlan(NamedTuple):
+class DueMoves(NamedTuple):
+    """What is left to do until each slot has its wanted owner."""
+
     next_moves: tuple[SlotTransfer, ...] = ()
     headers: frozenset[NodeId] = frozenset()
     """The headers that have slots to give or to get, now or in later moves."""
@@ -71,25 +73,25 @@ class MovePlanner:
         self._stages: dict[int, Stage] = {}
         """Of the undecided moves, by number."""
         self._planned_for: PlanInputs | None = None
-        self._plan = MovePlan()
+        self._plan = DueMoves()
         self._logged_round: int | None = None
 
     def moving_headers(self, meta: MetaGroupMember, roster: Roster) -> frozenset[NodeId]:
         return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
 
-    def _current_plan(self, roster: Roster, state: MetaState) -> MovePlan:
+    def _current_plan(self, roster: Roster, state: MetaState) -> DueMoves:
         """Planning looks at every slot, so the plan is kept until one of its inputs changes."""
         if self._settings is None:
-            return MovePlan()
+            return DueMoves()
         book, placement = state.moves, state.placement
         if placement.due:
-            return MovePlan(headers=roster.table.identifiers)
+            return DueMoves(headers=roster.table.identifiers)
         inputs = PlanInputs(roster.table, roster.leaving, book, placement)
         if inputs != self._planned_for:
             self._planned_for = inputs
             transfers = missing_transfers(roster.table, roster.staying, book, placement.wanted)
             headers = frozenset(header for transfer in transfers for header in (transfer.source, transfer.target))
-            self._plan = MovePlan(next_moves(transfers, book), headers)
+            self._plan = DueMoves(next_moves(transfers, book), headers)
         return self._plan
 
     def check_meta_group(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> None:

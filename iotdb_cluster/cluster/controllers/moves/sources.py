@@ -40,6 +40,8 @@ class MoveSource:
     """A node that offers the files of a move, with their paths there in the order of `content.files`."""
 
     node: Node
+    is_local: bool
+    """True if it is this node. Its files can be linked, and reading them needs no call."""
     group: GroupId
     content: MoveContent
     paths: tuple[str, ...]
@@ -48,9 +50,10 @@ class MoveSource:
 
 
 class SourceChooser:
-    """Each replica of a move's source has the same points in other files. So a change of the source is expensive.
+    """Gets the offer of a move from the node that costs this member least.
 
-    Both sides may have to read all files to compare them. Before format 9, all are copied again.
+    Each replica of the source has the same points in other files, so a change of the node is expensive. Both sides may
+    have to read all files to compare them. Before format 9, all are copied again.
 
     - A node that is in the source, too, takes its own replica, whose files it can link.
     - A member stays with the node that gave it the bulk, for as long as that node is likely to serve.
@@ -203,14 +206,15 @@ class SourceChooser:
         return self._source_of(node, group, OfferedMove(*response), is_paged=is_paged)
 
     def _source_of(self, node: Node, group: GroupId, offered: OfferedMove, *, is_paged: bool) -> MoveSource:
+        is_local = self._is_me(node)
         if is_paged and offered.data.startswith(PAGED_OFFER):
             history = RemoteHistory.paged(offered.data, lambda _, request: self._list_periods(node, request))
-            head = history.manifest
-            return MoveSource(node, group, MoveContent(head.covered, head.databases).without_files(), (), history)
+            content = MoveContent(history.manifest.covered, history.manifest.databases).without_files()
+            return MoveSource(node, is_local, group, content, (), history)
         content = MoveContent.decode(offered.data)
         if len(offered.paths) != len(content.files):
             raise MalformedInput(f"{len(offered.paths)} paths for {len(content.files)} files")
-        return MoveSource(node, group, content, offered.paths)
+        return MoveSource(node, is_local, group, content, offered.paths)
 
     async def _list_periods(self, node: Node, request: bytes) -> bytes:
         """A source that needs longer for a checksum still saves it, so a later attempt gets further."""
