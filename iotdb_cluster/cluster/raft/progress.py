@@ -35,7 +35,7 @@ class InflightAppend:
 class Progress:
     """Follows the replication of the leader's log to one peer. A peer that leaves and comes back gets a new object.
 
-    `flow` says what the peer gets next:
+    `flow` says what the peer gets next. Only the methods of this class change it:
 
     - A term begins with PROBING, and the first append that matches leads to STREAMING. A mismatch leads back.
     - A failed call leads to PAUSED, so that a dead peer costs only heartbeats.
@@ -115,6 +115,9 @@ class Progress:
         self.append_sent_ms = now_ms
         if self.flow is Flow.STREAMING:
             self.next_index = message.entries[-1].index + 1
+
+    def snapshot_requested(self) -> None:
+        self.flow = Flow.SNAPSHOT
 
     def note_bytes_moved(self, moved_bytes: int, now_ms: int) -> None:
         """A call with entries or a snapshot has moved so many bytes. A repetition counts only where it gets further."""

@@ -44,7 +44,13 @@ class Appended(NamedTuple):
 
 
 class Leadership:
-    """State of a leader during one term.
+    """Appends and commits the entries of a leader during one term, and finds out when it must step down.
+
+    An entry of this term is committed once a quorum holds it durably, and all earlier entries with it. The leader steps
+    down if no quorum answers, or if entries wait and nothing moves for them.
+
+    Its parts do the rest: `progress` follows each peer, `reads` waits for rounds of heartbeats, `transfer` hands the
+    group over, and a `Sender` makes the calls.
 
     Invariant: `progress` holds exactly the other members of the newest membership. So the leader sends nothing to a
     removed member once the new membership is appended.

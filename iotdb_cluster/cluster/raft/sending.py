@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from iotdb_cluster.cluster.raft.effects import Send, SendSnapshot
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, LogCheck
-from iotdb_cluster.cluster.raft.progress import Flow, Progress
+from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.raft.reads import ReadQueue
 from iotdb_cluster.cluster.raft.standing import Standing
 from iotdb_cluster.cluster.raft.state import GroupState
@@ -123,7 +123,7 @@ class Sender:
         sendable = self.sendable(peer)
         while progress.next_index <= sendable and progress.may_append(settings.inflight_appends_max):
             if progress.next_index <= log.snapshot.index:
-                progress.flow = Flow.SNAPSHOT
+                progress.snapshot_requested()
                 self._state.emit(SendSnapshot(peer, log.snapshot.index))
                 return
             last = sendable if progress.expects_match else progress.next_index
