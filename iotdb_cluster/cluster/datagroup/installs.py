@@ -1,8 +1,8 @@
 """The install entries in the log of a data group member, and the files that they name.
 
-A follower accepts an install only with its files, and pulls them from its leader. If the leader could not serve them,
-nothing after that entry would be committed. So every member keeps this invariant: it can serve the files of each
-install in its log. Three rules protect it:
+A follower accepts an install only with its files. It pulls them from its leader once the source of the move no longer
+has them. If the leader could not serve them, nothing after that entry would be committed. So every member keeps this
+invariant: it can serve the files of each install in its log. Three rules protect it:
 
 - The entry says which files are served: those that it names, or else the sealed ones. The staging record may name
   others, and the meta log may not know the move.

@@ -52,7 +52,7 @@ class CopyPlan:
     sources: Mapping[str, str]
     """For the `directory_path` of each file that must be fetched, its path at the source."""
     periods: Mapping[str, Sequence[tuple[Period, Checksum | None]]]
-    """The periods of each database after the copy, with the checksums that are known. None is before `equal_until`."""
+    """The periods of each database after the copy, with the known checksums. Those up to `equal_until` are missing."""
 
     @property
     def fetched(self) -> list[DataFile]:

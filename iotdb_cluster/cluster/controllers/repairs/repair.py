@@ -377,6 +377,6 @@ def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
 def _needed_index(recovered: RecoveredGroup) -> LogIndex:
     """The entry that the pulled files must reach.
 
-    Staged files of moves may be deleted with the damaged ones, so no install in the log may be replayed.
+    The damaged file may be a staged file of a move, which no repair fetches. So no install in the log may be replayed.
     """
     return max(recovered.snapshot.index, last_install(recovered.entries))
