@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from time import time_ns
 
 import pyarrow.parquet as pq
 import pytest
@@ -11,7 +12,7 @@ from tests.apps.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, sit
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.nodes.rig import new_nodes, running, wait_for
-from tests.project.followers import COUNTS, Followers, points_below, quick_queries
+from tests.project.followers import COUNTS, Followers, points_below, quick_queries, send_once
 
 pytestmark = pytest.mark.slow
 
@@ -101,6 +102,31 @@ def test_results_outlive_their_lost_points_and_follow_late_ones_once_a_merge_has
         server.run("restore", "nightly", "--merge", "--overwrite", "--database", SOURCE)
         wait_for(lambda: [(0, 23), (DAY_MS, 4.5)] == server.sql(DAYS), "the late points count")
     assert [] == server.sql("SHOW CQ LOSSES")
+
+
+@pytest.mark.parametrize("accident", ["lost file", "DELETE"])
+def test_a_merge_that_skips_expired_points_replaces_no_result_while_their_expiry_waits(server, accident):
+    with quick_queries():
+        write(server, f"(1, 1.5), ({DAY_MS - 1}, 20.5), ({DAY_MS}, 3.5)")
+        server.sql("SET TIME_ZONE = 'UTC'", DAILY)
+        wait_for(lambda: [(0, 22), (DAY_MS, 3.5)] == server.sql(DAYS), "the sums")
+        server.run("backup", "nightly")
+        send_once(server.node.client_address, "up", SOURCE, TARGET)
+        if accident == "DELETE":
+            server.sql(f"DELETE FROM {SOURCE}.d.s")
+            wait_for(lambda: [] == server.sql(DAYS), "the DELETE has reached the results")
+        else:
+            lose_newest_file(server.node)
+        # The pipe is off, so this point holds the expiry back. The TTL ends in the middle of the first day.
+        server.sql(f"INSERT INTO {SOURCE}.other(time, s) VALUES (-1, 1)")
+        server.sql(f"SET TTL TO {SOURCE} {time_ns() // 10**6 - DAY_MS // 2}")
+
+        server.run("restore", "nightly", "--merge", "--database", "root.days")
+        server.run("restore", "nightly", "--merge", "--database", SOURCE)
+        for value in (1, 2):
+            write(server, f"({DAY_MS + 5}, {value})")
+            wait_for(lambda value=value: (DAY_MS, 3.5 + value) in server.sql(DAYS), "the query has run")
+    assert [(0, 22), (DAY_MS, 5.5)] == server.sql(DAYS)
 
 
 @pytest.mark.parametrize("options", [["--merge"], []])

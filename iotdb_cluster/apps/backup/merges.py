@@ -103,21 +103,26 @@ class Merger:
         """By the path of the device in the live database, like everything below."""
         self._live_types: dict[str, SeriesTypes] = {}
         self._counts = MergeCounts()
+        self._has_refusals = False
+        """True if points have expired during the merge. Nobody knows which, so no lost file counts as refilled."""
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
         parts, span = self._generation.databases[self._path], self._options.span
         names = {device: [each.name for each in self._measurements_of(device)] for device in self._chosen}
-        missing = MissingPoints(self._generation.state, self._path, parts, self._live, names)
+        files = [file for part in parts for file in files_within(part, span)]
+        oldest = max(span[0], min((file.min_time for file in files), default=GREATEST_TIME))
+        skipped = {rule: time if time >= oldest else LEAST_TIME for rule, time in self._expiry.items()}
+        missing = MissingPoints(self._generation.state, self._path, parts, self._live, names, skipped)
         if not self._options.is_dry_run:
             missing.record_before_merge()
-        self._progress.begin(self._live.path, sum(file.rows for part in parts for file in files_within(part, span)))
+        self._progress.begin(self._live.path, sum(file.rows for file in files))
         for saved in saved_rows(self._archive, parts, span, self._saved_devices):
             rows = self._with_live_types(replace(saved, devices=tuple(map(self._renamed, saved.devices))))
             if len(rows):
                 self._merge(rows)
             self._progress.advance(len(saved))
-        if not (self._options.is_dry_run or self._counts.unfit):
+        if not (self._options.is_dry_run or self._counts.unfit or self._has_refusals):
             saved_at_s = int(time_of(self._generation.name).timestamp())
             missing.record_refill(span, saved_at_s * self._generation.state.precision.per_second)
         return self._counts
@@ -227,6 +232,7 @@ class Merger:
         rows = rows.with_values()
         expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0
         self._counts.expired += expired
+        self._has_refusals |= expired > 0
         return rows.points - expired
 
 

@@ -1,4 +1,4 @@
-"""Tells the cluster which points a backup lacks, and which lost ones a merge has brought back.
+"""Tells the cluster which points a merge does not bring, and which lost ones it has brought back.
 
 Otherwise a continuous query would take the rest of a window for all of it, and replace the result of the whole window
 (docs/internals/retention.md, "Incomplete ranges").
@@ -10,6 +10,8 @@ from hashlib import blake2b
 from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
 from iotdb_cluster.apps.backup.parts import Part, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
     MENDED_MAX,
     IncompleteRecord,
@@ -31,7 +33,8 @@ PATTERNS_MAX = 256
 class MissingPoints:
     """For the merge of the database `path`, whose backup has these `parts` and the meta state `saved`.
 
-    `chosen` has the names of the merged series, by their devices in the live database.
+    `chosen` has the names of the merged series, by their devices in the live database. `skipped` has the times up to
+    which the merge leaves points out, by TTL rule. The cluster may not have deleted its own points of that age yet.
     """
 
     def __init__(
@@ -41,13 +44,16 @@ class MissingPoints:
         parts: Sequence[Part],
         live: LiveDatabase,
         chosen: Mapping[str, Sequence[str]],
+        skipped: Mapping[str, int],
     ) -> None:
         self._parts = parts
         self._live = live
         self._chosen = chosen
         self._day = saved.precision.from_ns(UNITS_NS["d"])
         expired = expired_times(saved, path, parts)
-        self._expired = {renamed_path(path, live.path, rule): time for rule, time in expired.items()}
+        renamed = {renamed_path(path, live.path, rule): time for rule, time in expired.items()}
+        self._expired = latest_expiry(renamed, expiry_in(live.path, skipped))
+        """The merge brings no points up to these times."""
         self._records = incomplete_records(saved, path, parts, live.path)
         self._state = live.state()
         self._has_ranges = supports(self._state.format, Feature.INCOMPLETE_RANGES)

@@ -294,6 +294,17 @@ def test_a_delete_before_a_merge_mends_none_of_its_ranges_however_late_it_is_rep
     assert [(0, 8), (start, 3), (start + HOUR, 5)] == server.sql(SUMS)
 
 
+def test_a_merge_during_which_points_expire_refills_nothing(server, dest, merge, monkeypatch):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1), (2, 1)")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.d.v")
+    changes = []
+    monkeypatch.setattr(LiveDatabase, "change_ranges", lambda self, change: changes.append(change))
+    monkeypatch.setattr(LiveDatabase, "write", lambda self, rows: 1)
+    merge()
+    assert [] == changes
+
+
 def test_a_point_from_a_wrong_clock_refills_no_times_after_its_backup(server, dest, merge, monkeypatch):
     tomorrow = time.time_ns() // 10**6 + 24 * HOUR
     server.sql(f"INSERT INTO root.a.d(time, v) VALUES (1, 1), ({tomorrow + HOUR}, 1)")
