@@ -57,6 +57,11 @@ class LiveDatabase:
         self._calls.call("mergeSchema", self.path, [], group_limit, False)
         if claims := [structs.PathKeys(path=path, keys=keys) for path, keys in tag_keys]:
             check(self._calls.call("claimTagKeys", self.path, claims, 0, False).status)
+            known = self.state().tag_keys
+            for path, keys in tag_keys:
+                if keys and not known.has(path, len(keys)):
+                    # The first request skips the claims that it refuses. This one raises the reason.
+                    check(self._calls.call("tagKeys", path, keys).status)
 
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
         """Create those whose path is free. Returns the series that get no alias, because another one has it."""

@@ -3,6 +3,7 @@
 import random
 import time
 from contextlib import closing
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,7 +11,9 @@ from iotdb_cluster.apps.backup import missing_points, saved_rows
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import ClusterCalls
 from iotdb_cluster.client.connections.logins import Account
+from iotdb_cluster.cluster.datagroup.series_limit import too_many_series
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.requests.databases import Databases
 from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.apps.backup.conftest import Server, command, fill_plant
@@ -292,6 +295,16 @@ def test_a_delete_before_a_merge_mends_none_of_its_ranges_however_late_it_is_rep
             server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start + HOUR}, {value})")
             wait_for(lambda value=value: (start + HOUR, value) in server.sql(SUMS), "the query has run")
     assert [(0, 8), (start, 3), (start + HOUR, 5)] == server.sql(SUMS)
+
+
+def test_a_merge_stops_if_its_tag_keys_do_not_fit_the_limit_on_series(server, dest, monkeypatch):
+    fill_plant(server)
+    with server.session() as session:
+        session.tag_keys("root.plant.cpu", ["host"])
+    server.run("backup", dest)
+    server.sql("DROP DATABASE root.plant")
+    monkeypatch.setattr(Databases, "claim_tag_keys", AsyncMock(side_effect=too_many_series("another node")))
+    assert "too many series" in server.refusal("restore", dest, "--merge")
 
 
 def test_a_merge_during_which_points_expire_refills_nothing(server, dest, merge, monkeypatch):
