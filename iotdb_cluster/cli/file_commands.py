@@ -26,6 +26,7 @@ from iotdb_cluster.cli.options import (
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
+from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import counted
@@ -114,8 +115,8 @@ def read(
                 )
             rows = csv.writer(sys.stdout, lineterminator="\n")
             rows.writerow(["time", *result.columns])
-            tables = map(guarded, result.tables()) if guard else result.tables()
-            for table in tables:
+            tables = map(with_blob_texts, result.tables())
+            for table in map(guarded, tables) if guard else tables:
                 rows.writerows(zip(*map(cell_texts, table.columns), strict=True))
 
 

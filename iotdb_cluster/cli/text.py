@@ -7,7 +7,6 @@ from typing import NamedTuple
 import pyarrow as pa
 
 from iotdb_cluster.client.encoding.time_texts import time_texts
-from iotdb_cluster.client.tables.arrow import blob_texts
 from iotdb_cluster.types.paths import ROOT, path_above
 
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)
@@ -25,7 +24,7 @@ def cell_texts(column: pa.ChunkedArray) -> list[str]:
     """Each value as the shortest text that reads back to it: a FLOAT of 4.4 is `4.4`. A gap is empty."""
     if pa.types.is_timestamp(column.type):
         column = time_texts(column)
-    texts: list[str] = blob_texts(column).cast(pa.string()).fill_null("").to_pylist()
+    texts: list[str] = column.cast(pa.string()).fill_null("").to_pylist()
     return texts
 
 

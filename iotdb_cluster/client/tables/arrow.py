@@ -190,18 +190,15 @@ def _only_counts(index: "Index") -> bool:
     return is_unnamed and 0 <= index.min() <= index.max() < DAY_MS
 
 
-def blob_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    """A binary column as strings: the text of a value that is UTF-8, or else its digits, such as 0x01ff."""
-    if not pa.types.is_binary(column.type):
-        return column
-    return pa.chunked_array([[value and _blob_text(value) for value in column.to_pylist()]], pa.string())
-
-
 def with_blob_texts(table: pa.Table) -> pa.Table:
-    """The page of a result in the types of its schema, which has a string for a BLOB."""
+    """The page of a result in the types of its schema, which has a string for a BLOB.
+
+    That is the text of a value that is UTF-8, or else its digits, such as 0x01ff.
+    """
     for place, field in enumerate(table.schema):
         if pa.types.is_binary(field.type):
-            table = table.set_column(place, field.with_type(pa.string()), blob_texts(table.column(place)))
+            texts = [value and _blob_text(value) for value in table.column(place).to_pylist()]
+            table = table.set_column(place, field.with_type(pa.string()), pa.array(texts, pa.string()))
     return table
 
 
