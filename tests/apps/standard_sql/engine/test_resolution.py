@@ -13,6 +13,7 @@ from tests.apps.standard_sql.engine.rig import opened
 pytestmark = pytest.mark.slow
 
 WITH_ALARMS = "(SELECT DISTINCT id FROM oven) o LEFT JOIN alarm a USING (id)"
+BOTH_SIDES = "alarm FULL JOIN (SELECT 'z' AS id) q USING (id)"
 OF_A = "FROM oven WHERE id = 'a'"
 
 
@@ -85,9 +86,47 @@ def test_an_alias_counts_only_where_postgresql_lets_it(hall, sql, rows):
         ("SELECT list_transform(ARRAY[1], t -> t + code) FROM alarm", [([8],)]),
         ("SELECT max(t) FROM oven UNION SELECT code AS c FROM alarm ORDER BY max(t), c", [(7,), (95,)]),
         ("SELECT id FROM oven SEMI JOIN alarm USING (id, time)", [("a",)]),
+        ("SELECT col1, col0, column1 FROM (VALUES (1, 2))", [(2, 1, 1)]),
+        ("SELECT a, v.col1 FROM (VALUES (1, 2)) v(a)", [(1, 2)]),
+        ("SELECT col0 FROM (SELECT col0 FROM (SELECT * FROM (VALUES (1))) p) q", [(1,)]),
+        ("SELECT * FROM (VALUES (2), (1)) UNION SELECT 0 ORDER BY col0", [(0,), (1,), (2,)]),
+        ("SELECT 5 AS col0 FROM (VALUES (1)) v WHERE col0 = 5", [(5,)]),
+        ("SELECT unnamed_subquery.a FROM (SELECT 1 AS a)", [(1,)]),
     ],
 )
 def test_a_name_that_postgresql_refuses_keeps_its_meaning(hall, sql, rows):
+    assert rows == hall.rows(sql)
+    check_answer(hall, sql)
+
+
+def test_a_column_of_values_keeps_the_name_by_which_it_is_selected(hall):
+    assert ["col0", "column1"] == names_of(hall, "SELECT col0, column1 FROM (VALUES (1))")
+
+
+@pytest.mark.parametrize(
+    ("sql", "rows"),
+    [
+        (
+            f"SELECT id, (SELECT upper(id)), count(*) FROM {BOTH_SIDES} GROUP BY 1 ORDER BY id",
+            [("a", "A", 1), ("z", "Z", 1)],
+        ),
+        (f"SELECT id FROM {BOTH_SIDES} GROUP BY id HAVING EXISTS (SELECT 1 WHERE id > 'a')", [("z",)]),
+        (
+            f"SELECT (SELECT upper(id)), grouping(id) FROM {BOTH_SIDES} GROUP BY ROLLUP (id) ORDER BY 1",
+            [("A", 0), ("Z", 0), (None, 1)],
+        ),
+        (
+            "SELECT (SELECT code + 1) FROM alarm JOIN (SELECT 7::bigint AS code) q USING (code) GROUP BY code",
+            [(8,)],
+        ),
+        (
+            "SELECT 4 / fill AS u, (SELECT u * 2), count(*) FROM oven WHERE fill > 0 GROUP BY u ORDER BY u",
+            [(2, 4, 3), (4, 8, 3)],
+        ),
+        ("SELECT upper(id) AS u FROM oven GROUP BY u HAVING EXISTS (SELECT 1 WHERE u > 'B')", [("C",)]),
+    ],
+)
+def test_a_subquery_can_use_a_grouped_name_that_stands_for_an_expression(hall, sql, rows):
     assert rows == hall.rows(sql)
     check_answer(hall, sql)
 

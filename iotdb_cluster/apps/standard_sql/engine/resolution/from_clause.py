@@ -112,9 +112,8 @@ class FromClause:
             _select_all_of_join(node)
         query = node if isinstance(node, exp.Values) else node.this
         columns = self._resolution.resolve_query(query, scope)
-        if isinstance(query.unnest(), exp.Values) and columns is not None and not node.alias_column_names:
-            # DuckDB has other names for these columns.
-            _set_column_names(node, [column.key for column in columns.all])
+        if isinstance(query.unnest(), exp.Values) and columns is not None:
+            return _columns_of_values(node, columns)
         return columns
 
 
@@ -126,7 +125,10 @@ def renamed(columns: NamedColumns | None, alias: exp.Expr) -> NamedColumns | Non
     if len(names) > len(columns.all) and not isinstance(alias.parent, exp.CTE):
         text = f'table "{alias.name}" has {len(columns.all)} columns available but {len(names)} columns specified'
         raise PgError(SqlState.SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION, text)
-    first = [NamedColumn(name, name, column.type) for name, column in zip(names, columns.all, strict=False)]
+    first = [
+        NamedColumn(name, name, column.type, duckdb_name=column.duckdb_name if name == column.name else "")
+        for name, column in zip(names, columns.all, strict=False)
+    ]
     keyed = with_unique_keys([*first, *columns.all[len(names) :]])
     alias.set("columns", [identifier(column.key) for column in keyed.all])
     return keyed
@@ -135,7 +137,16 @@ def renamed(columns: NamedColumns | None, alias: exp.Expr) -> NamedColumns | Non
 def _own_name(node: exp.Expr) -> str:
     if (function := table_function_of(node)) is not None:
         return table_function_name(function) or "function"
-    return node.name if isinstance(node, exp.Table) and isinstance(node.this, exp.Identifier) else "subquery"
+    return node.name if isinstance(node, exp.Table) and isinstance(node.this, exp.Identifier) else "unnamed_subquery"
+
+
+def _columns_of_values(node: exp.Expr, columns: NamedColumns) -> NamedColumns:
+    """DuckDB has other names than PostgreSQL for the columns that the alias does not list. Both names count."""
+    listed_count = len(node.alias_column_names)
+    if not listed_count:
+        _set_column_names(node, [column.key for column in columns.all])
+    with_both = [column._replace(duckdb_name=f"col{at}") for at, column in enumerate(columns.all)]
+    return NamedColumns([*columns.all[:listed_count], *with_both[listed_count:]])
 
 
 def _columns_of_function(node: exp.Expr, function: exp.Expr, name: str) -> NamedColumns | None:

@@ -10,6 +10,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import is_aggregate
 from iotdb_cluster.apps.standard_sql.engine.names import Written
+from iotdb_cluster.apps.standard_sql.engine.resolution.computed_keys import give_columns_to_keys
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, Spelling
 from iotdb_cluster.apps.standard_sql.engine.resolution.references import (
     put_selected,
@@ -50,6 +51,10 @@ class SelectKeys:
             else:
                 put_selected(use, item, self._resolution, is_in_subquery=use.parent_select is not self._select)
         self._sort_rows_by_members()
+        if self._columns is not None and self._select.args.get("from_"):
+            items = [item.value for item in self._scope.selected]
+            keys = list(map(without_parentheses, self._grouped_values(items)))
+            give_columns_to_keys(self._select, keys, self._resolution)
 
     def _sort_rows_by_members(self) -> None:
         items = self._scope.selected if self._columns is not None else ()

@@ -16,6 +16,8 @@ class Spelling(Enum):
 
     EXACT = auto()
     ANY_CASE = auto()
+    OF_DUCKDB = auto()
+    """The last resort is the `duckdb_name` of a column."""
 
     def matches(self, name: str, written: Written) -> bool:
         return name == written.text if self is Spelling.EXACT else name.lower() == written.text.lower()
@@ -34,6 +36,8 @@ class NamedColumn(NamedTuple):
     """True if a user's table has given the name. Without quotes, each case is then its exact spelling."""
     table_names: Names | None = None
     """The names of all columns of that table, if only stars have passed this one on. They may collide."""
+    duckdb_name: str = ""
+    """A second name in lower case. DuckDB calls the first column of VALUES `col0`, and queries rely on that."""
 
 
 class NamedColumns:
@@ -49,6 +53,8 @@ class NamedColumns:
     def find(self, written: Written, spelling: Spelling) -> list[int]:
         """The positions of the columns that a name means. Raises `PgError` if series compete for the name."""
         lower = written.text.lower()
+        if spelling is Spelling.OF_DUCKDB:
+            return [at for at, column in enumerate(self.all) if column.duckdb_name and column.duckdb_name == lower]
         similar = self._positions.get(lower, [])
         exact = [at for at in similar if self.all[at].name == written.text]
         is_alias = any(self.all[at].table_names is None for at in exact)

@@ -3,7 +3,7 @@
 A name means the first of these that exists. Each is looked for from the innermost SELECT outwards.
 
 1. A column with the exact spelling, which is PostgreSQL's rule.
-2. A column in another case.
+2. A column in another case, or by the name that DuckDB gives it in VALUES.
 3. As in DuckDB: a column of an earlier relation without LATERAL, or the alias of a selected expression.
 4. A whole row. It comes before an alias where it is counted, aggregated or tested for null.
 

@@ -154,6 +154,8 @@ def _stands_for_several(value: exp.Expr) -> bool:
 
 def _selected_by_name(column: NamedColumn, written: str) -> NamedColumn:
     """A column keeps its name as its table lists it. A name that series compete for stays as the query has it."""
+    if written.lower() == column.duckdb_name:
+        return NamedColumn(column.duckdb_name, column.duckdb_name)
     if column.table_names is None or written.lower() not in column.table_names.contested:
         return column._replace(table_names=None)
     name = column.name if column.name.lower() == written.lower() else written
