@@ -21,9 +21,7 @@ from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRoun
 from iotdb_cluster.cluster.controllers.retention.loop import run_retention
 from iotdb_cluster.cluster.controllers.retention.time_keeper import TimeKeeper
 from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper, ClusterExists
-from iotdb_cluster.cluster.controllers.startup.group_maker import (
-    sweep_directories,
-)
+from iotdb_cluster.cluster.controllers.startup.group_maker import sweep_directories
 from iotdb_cluster.cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.cluster.controllers.startup.named_cluster import check_named_cluster
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
@@ -37,14 +35,7 @@ from iotdb_cluster.cluster.replication.context import Context, Submit
 from iotdb_cluster.cluster.replication.group_client import GroupClient, LocalMember
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.errors import (
-    Corruption,
-    DirectoryUnfit,
-    DiskNearlyFull,
-    OutcomeUnknown,
-    RequestError,
-    UnfitReplica,
-)
+from iotdb_cluster.errors import Corruption, DirectoryUnfit, DiskNearlyFull, OutcomeUnknown, RequestError, UnfitReplica
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport

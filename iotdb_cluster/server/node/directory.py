@@ -7,16 +7,11 @@ from functools import partial
 import structlog
 
 from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
-from iotdb_cluster.cluster.controllers.startup.group_maker import (
-    GroupMaker,
-)
+from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.errors import (
-    Corruption,
-    StartRefused,
-)
+from iotdb_cluster.errors import Corruption, StartRefused
 from iotdb_cluster.storage.logstore.earlier_node import is_partly_aside, set_node_aside
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress

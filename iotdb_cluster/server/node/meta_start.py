@@ -6,17 +6,12 @@ from typing import Protocol
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.startup.group_maker import (
-    bootstrap_in_log,
-    nodes_in_log,
-)
+from iotdb_cluster.cluster.controllers.startup.group_maker import bootstrap_in_log, nodes_in_log
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.waiting import Proposal
-from iotdb_cluster.errors import (
-    StartRefused,
-)
+from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.directory import NodeDirectory
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IdentityStore

@@ -14,9 +14,7 @@ from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.readiness import Readiness
 from iotdb_cluster.cluster.controllers.repairs.repair import RepairController
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
-from iotdb_cluster.cluster.controllers.startup.group_maker import (
-    GroupMaker,
-)
+from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
 from iotdb_cluster.cluster.datagroup.readers import Readers

@@ -429,7 +429,7 @@ class Report:
     differences: tuple[DifferenceReport, ...] = ()
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
-    """The part of `disk_free_bytes` that a file keeps for this node, so that `df` shows it as used."""
+    """The part of `disk_free_bytes` that the ballast keeps for this node, so that `df` shows it as used."""
     is_disk_overstated: bool = False
     """True if the file system grants less space than `df` shows, as under a quota."""
     waiting_space: tuple[WaitingSpace, ...] = ()
