@@ -50,7 +50,7 @@ replica_num: 1
 # It always waits three times election_timeout_max_ms. Raise it before you start nodes from VM snapshots.
 #start_wait_s: 0
 
-# Nodes of clusters with different names reject each other.
+# Nodes of clusters with different names refuse each other.
 #cluster_name: "default"
 
 # The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. Set it after the first
@@ -66,7 +66,7 @@ replica_num: 1
 
 # ---- Connections and messages.
 
-# Maximum number of connections to each port. Further ones are rejected with a message.
+# Maximum number of connections to each port. Further ones are refused with a message.
 #max_concurrent_client_num: 1024
 
 # Maximum time to wait for the response of another node.
@@ -177,7 +177,7 @@ replica_num: 1
 # The address on which pg_port listens; 0.0.0.0 or :: for every interface.
 #pg_bind_address: "127.0.0.1"
 
-# Maximum number of connections to pg_port. Further ones are rejected with a message.
+# Maximum number of connections to pg_port. Further ones are refused with a message.
 #pg_connection_max_count: 100
 
 # Maximum number of queries on pg_port that run at the same time. Further ones wait. The default is lower with
@@ -253,10 +253,10 @@ replica_num: 1
 # Maximum number of log entries in one request.
 #append_max_entries: 4096
 
-# Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.
+# Maximum uncommitted bytes of a group. Beyond that, it refuses writes as busy.
 #uncommitted_max_bytes: 67108864
 
-# Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.
+# Maximum uncommitted entries of a group. Beyond that, it refuses writes as busy.
 #uncommitted_max_entries: 100000
 
 # Maximum number of append requests in flight to one follower.
@@ -310,7 +310,7 @@ replica_num: 1
 # A move of data without any progress for this time is aborted and started again.
 #slot_move_timeout_s: 600
 
-# With less free disk space, writes are rejected.
+# With less free disk space, writes are refused.
 #disk_reserve_mb: 512
 
 # Time between two checks for expired points.

@@ -232,7 +232,7 @@ class Settings:
         _between(0, 86_400),
     )
     cluster_name: str = CLUSTER.setting(
-        "default", "Nodes of clusters with different names reject each other.", _not_empty
+        "default", "Nodes of clusters with different names refuse each other.", _not_empty
     )
     cluster_id: str = CLUSTER.setting(
         "",
@@ -264,7 +264,7 @@ class Settings:
 
     max_concurrent_client_num: int = NETWORK.setting(
         1024,
-        "Maximum number of connections to each port. Further ones are rejected with a message.",
+        "Maximum number of connections to each port. Further ones are refused with a message.",
         _between(1, 100_000),
     )
     connection_time_out_ms: int = NETWORK.setting(
@@ -370,7 +370,7 @@ class Settings:
         "127.0.0.1", "The address on which pg_port listens; 0.0.0.0 or :: for every interface.", host_fault
     )
     pg_connection_max_count: int = POSTGRESQL.setting(
-        100, "Maximum number of connections to pg_port. Further ones are rejected with a message.", _between(1, 10_000)
+        100, "Maximum number of connections to pg_port. Further ones are refused with a message.", _between(1, 10_000)
     )
     pg_query_max_count: int = POSTGRESQL.setting(
         6,
@@ -449,10 +449,10 @@ class Settings:
     )
     append_max_entries: int = RAFT.setting(4_096, "Maximum number of log entries in one request.", COUNT)
     uncommitted_max_bytes: int = RAFT.setting(
-        64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it rejects writes as busy.", COUNT
+        64 * MIB, "Maximum uncommitted bytes of a group. Beyond that, it refuses writes as busy.", COUNT
     )
     uncommitted_max_entries: int = RAFT.setting(
-        100_000, "Maximum uncommitted entries of a group. Beyond that, it rejects writes as busy.", COUNT
+        100_000, "Maximum uncommitted entries of a group. Beyond that, it refuses writes as busy.", COUNT
     )
     inflight_appends_max: int = RAFT.setting(
         1, "Maximum number of append requests in flight to one follower.", _between(1, 64)
@@ -511,7 +511,7 @@ class Settings:
         600, "A move of data without any progress for this time is aborted and started again.", _between(1, 86_400)
     )
     disk_reserve_mb: int = STORAGE.setting(
-        512, "With less free disk space, writes are rejected.", _between(0, 1_048_576)
+        512, "With less free disk space, writes are refused.", _between(0, 1_048_576)
     )
 
     ttl_check_interval_ms: int = STORAGE.setting(60_000, "Time between two checks for expired points.", TIME_MS)
