@@ -99,6 +99,16 @@ def test_a_name_that_postgresql_refuses_keeps_its_meaning(hall, sql, rows):
     check_answer(hall, sql)
 
 
+@pytest.mark.parametrize(
+    ("items", "key", "row"),
+    [("code", "a.code", (7,)), ("code, a.code", "code", (7, 7)), ("(SELECT code + 1)", "a.code", (8,))],
+)
+def test_a_column_that_using_has_widened_is_grouped_with_or_without_its_table(hall, items, key, row):
+    sql = f"SELECT {items} FROM alarm a LEFT JOIN (VALUES (7::bigint), (7)) q(code) USING (code) GROUP BY {key}"
+    assert [row] == hall.rows(sql)
+    check_answer(hall, sql)
+
+
 def test_a_column_of_values_keeps_the_name_by_which_it_is_selected(hall):
     assert ["col0", "column1"] == names_of(hall, "SELECT col0, column1 FROM (VALUES (1))")
 

@@ -1,27 +1,45 @@
-"""Lets a subquery use a name of GROUP BY that stands for an expression: an alias, or a merged column of USING.
-
-DuckDB finds a grouped column in a subquery, but no grouped expression. So LATERAL makes a column of such a key.
-"""
+"""Lets DuckDB see that a name is grouped if it stands for an expression: an alias, or a merged column of USING."""
 
 from collections.abc import Sequence
 
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import has_random_part, is_aggregate
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import DECIDING_COUNT
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution
-from iotdb_cluster.apps.standard_sql.engine.templates import find_all, identifier, nodes_in, qualified
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all, has_only, identifier, nodes_in, qualified
 
 _BEFORE_GROUPS = ("with_", "from_", "joins", "where")
+_SEVERAL_GROUPINGS = (exp.Rollup, exp.Cube, exp.GroupingSets)
 _KEY = "key"
 
 
+def add_equal_keys(select: exp.Select, keys: Sequence[exp.Expr]) -> None:
+    """USING may have widened a column. If GROUP BY has only one of its two forms, add the other where it is needed.
+
+    The two forms have the same value, so the groups stay. `keys` are the values of the GROUP BY.
+    """
+    group = select.args.get("group")
+    if group is None or not has_only(group, "expressions") or find_all(group, *_SEVERAL_GROUPINGS):
+        return
+    items = [item.unalias() for item in select.expressions]
+    merges = [node for clause in _after_groups(select) for node in find_all(clause, exp.Coalesce)]
+    for merge in dict.fromkeys(node for node in merges if node.meta_get(DECIDING_COUNT) == 1):
+        if merge.this in keys and merge not in keys:
+            group.append("expressions", merge.copy())
+        elif merge in keys and merge.this in items and merge.this not in keys:
+            group.append("expressions", merge.this.copy())
+
+
 def give_columns_to_keys(select: exp.Select, keys: Sequence[exp.Expr], resolution: Resolution) -> None:
-    """Call this last for a SELECT, with the values of its GROUP BY. Keys that no subquery uses stay as they are."""
+    """DuckDB finds a grouped column in a subquery, but no grouped expression. So LATERAL makes a column of such a key.
+
+    Call this last for a SELECT, with the values of its GROUP BY. Keys that no subquery uses stay as they are.
+    """
     for key in keys:
         if not _needs_own_column(key, keys):
             continue
-        clauses = [clause for clause in select.iter_expressions() if clause.arg_key not in _BEFORE_GROUPS]
-        uses = [node for clause in clauses for node in find_all(clause, type(key)) if node == key]
+        uses = [node for clause in _after_groups(select) for node in find_all(clause, type(key)) if node == key]
         if all(use.parent_select is select for use in uses):
             continue
         alias = resolution.new_alias("<grouped>")
@@ -30,6 +48,11 @@ def give_columns_to_keys(select: exp.Select, keys: Sequence[exp.Expr], resolutio
         select.append("joins", exp.Join(this=lateral))
         for use in uses:
             use.replace(qualified(alias, _KEY))
+
+
+def _after_groups(select: exp.Select) -> list[exp.Expr]:
+    """GROUP BY, and the clauses that see its groups."""
+    return [clause for clause in select.iter_expressions() if clause.arg_key not in _BEFORE_GROUPS]
 
 
 def _needs_own_column(key: exp.Expr, keys: Sequence[exp.Expr]) -> bool:

@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.function_kinds import is_aggregate
 from iotdb_cluster.apps.standard_sql.engine.names import Written
-from iotdb_cluster.apps.standard_sql.engine.resolution.computed_keys import give_columns_to_keys
+from iotdb_cluster.apps.standard_sql.engine.resolution.computed_keys import add_equal_keys, give_columns_to_keys
 from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, Spelling
 from iotdb_cluster.apps.standard_sql.engine.resolution.references import (
     put_selected,
@@ -53,8 +53,11 @@ class SelectKeys:
         self._sort_rows_by_members()
         if self._columns is not None and self._select.args.get("from_"):
             items = [item.value for item in self._scope.selected]
-            keys = list(map(without_parentheses, self._grouped_values(items)))
-            give_columns_to_keys(self._select, keys, self._resolution)
+            add_equal_keys(self._select, self._keys_of_groups(items))
+            give_columns_to_keys(self._select, self._keys_of_groups(items), self._resolution)
+
+    def _keys_of_groups(self, items: Sequence[exp.Expr]) -> list[exp.Expr]:
+        return list(map(without_parentheses, self._grouped_values(items)))
 
     def _sort_rows_by_members(self) -> None:
         items = self._scope.selected if self._columns is not None else ()
