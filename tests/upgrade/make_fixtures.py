@@ -6,6 +6,8 @@ a released format are never changed: they are the data that users have.
 
 import io
 import json
+import os
+import shutil
 import signal
 import sys
 import tarfile
@@ -25,7 +27,10 @@ PORTS = (9003, 40010, 55560)
 SCENARIOS = [
     f"{nodes}-{kept}-{end}" for nodes in ("one", "three") for kept in ("log", "files") for end in ("stopped", "killed")
 ] + ["four-moving-killed"]
-"""`log`: all is in the log. `files`: data files, a meta snapshot and a log. `moving`: a slot move is half done."""
+"""`log`: all is in the log. `files`: data files, a meta snapshot and a log. `moving`: a slot move is half done.
+
+Before format 9, the fourth node of `moving` has only begun to join, and has no data group yet.
+"""
 
 
 def write(release, machine, turn, kept):
@@ -46,9 +51,8 @@ def manifests(machine):
 
 
 @contextmanager
-def stopped_cluster(release, scenario, directory, *, ports=None):
-    """Play a scenario. Yields its machines, which have stopped, and their content. Ends all processes afterwards."""
-    nodes, kept, end = scenario.split("-")
+def running_cluster(release, nodes, kept, directory, *, ports=None):
+    """Play a scenario up to its end. Yields its machines and their content. Ends all processes afterwards."""
     machines = [Machine(directory / f"n{number}", f"{NETWORK}.{number}", ports) for number in range(1, 5)]
     members, spare = machines[: 1 if nodes == "one" else 3], machines[3]
     settings = {} if kept == "log" else {"log_keep_entries": 20}
@@ -70,15 +74,23 @@ def stopped_cluster(release, scenario, directory, *, ports=None):
         found = content_at(members[0], release.format)
         if kept == "moving":
             spare.start(release, members, joins=True, **settings)
-            wait_for(lambda: "install" in spare.log(), "a move is installed", 120)
+            wait_for(lambda: '"step": "install"' in spare.log(), "a move is installed", 120)
             members = machines
-        if end == "killed":
-            kill_all(members)
-        for machine in members:
-            machine.stop(signal.SIGTERM)
         yield members, found
     finally:
         kill_all(machines)
+
+
+@contextmanager
+def paused(machines):
+    """The directory of a paused node is what a kill would leave. So one cluster gives the fixtures of both ends."""
+    for machine in machines:
+        machine.process.send_signal(signal.SIGSTOP)
+    for machine in machines:
+        os.waitpid(machine.process.pid, os.WUNTRACED)
+    yield
+    for machine in machines:
+        machine.process.send_signal(signal.SIGCONT)
 
 
 def save(path, directories, found):
@@ -98,17 +110,37 @@ def save(path, directories, found):
                     add(f"{prefix}/{name}", file.read_bytes())
 
 
+def save_backup(release, machine, found):
+    """A backup needs the lock of the directory, so it is made of a copy."""
+    copy = shutil.copytree(machine.data, machine.directory / "copy")
+    backup = machine.directory / "backup"
+    assert 0 == release.python("-m", "iotdb_cluster.cli.main", "backup", backup, "--from-dir", copy).wait()
+    save(FIXTURES / f"format{release.format}-backup.tar.xz", {"backup": backup}, found)
+
+
+def make(release, cluster, ends, directory):
+    with running_cluster(release, *cluster.split("-"), directory, ports=PORTS) as (machines, found):
+        directories = {machine.directory.name: machine.data for machine in machines}
+        if "killed" in ends:
+            with paused(machines):
+                save(FIXTURES / f"format{release.format}-{cluster}-killed.tar.xz", directories, found)
+                if cluster == "one-files" and release.format >= 3:
+                    save_backup(release, machines[0], found)
+        if "stopped" in ends:
+            for machine in machines:
+                machine.stop()
+            save(FIXTURES / f"format{release.format}-{cluster}-stopped.tar.xz", directories, found)
+
+
 def main(number, *scenarios):
+    ends_by_cluster = {}
+    for scenario in scenarios or SCENARIOS:
+        cluster, _, end = scenario.rpartition("-")
+        ends_by_cluster.setdefault(cluster, []).append(end)
     with tempfile.TemporaryDirectory() as scratch:
         release = Release.unpacked(int(number), Path(scratch))
-        for scenario in scenarios or SCENARIOS:
-            with stopped_cluster(release, scenario, Path(scratch, scenario), ports=PORTS) as (machines, found):
-                directories = {machine.directory.name: machine.data for machine in machines}
-                save(FIXTURES / f"format{number}-{scenario}.tar.xz", directories, found)
-                if scenario == "one-files-killed" and release.format >= 3:
-                    backup = ("backup", Path(scratch, "backup"), "--from-dir", machines[0].data)
-                    assert 0 == release.python("-m", "iotdb_cluster.cli.main", *backup).wait()
-                    save(FIXTURES / f"format{number}-backup.tar.xz", {"backup": backup[1]}, found)
+        for cluster, ends in ends_by_cluster.items():
+            make(release, cluster, ends, Path(scratch, cluster))
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.project.followers import Followers, points_below
 from tests.upgrade.content import as_printed_now, content_at
-from tests.upgrade.make_fixtures import flush, stopped_cluster, write
+from tests.upgrade.make_fixtures import flush, running_cluster, write
 from tests.upgrade.releases import (
     PROJECT,
     RELEASE_0_3_0,
@@ -324,7 +324,8 @@ def without_writers(found):
 
 def test_from_format_1_a_mixed_cluster_says_so_and_then_opens_whole(tmp_path):
     old = Release.unpacked(1, tmp_path)
-    with stopped_cluster(old, "three-files-killed", tmp_path) as (machines, before):
+    with running_cluster(old, "three", "files", tmp_path) as (machines, before):
+        kill_all(machines)
         first, *others = machines
         assert "it has format 1. The next start converts it" in command("check", first.data).stdout
         first.start(THIS, machines)
