@@ -15,6 +15,9 @@ from iotdb_cluster.apps.backup.backups import back_up, damage_in
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.types.backlog import Span, SpanKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
@@ -24,6 +27,7 @@ from tests.upgrade.content import content_at
 from tests.upgrade.make_fixtures import FIXTURES, SCENARIOS
 from tests.upgrade.opened import Opened
 from tests.upgrade.releases import COMMITS
+from tests.upgrade.stores import directory_of
 
 __all__ = ["no_garbage_collection"]
 
@@ -75,6 +79,27 @@ def test_the_notice_of_a_negative_total_keeps_its_cause(kept):
     scene.start_all()
     notice = Loss("fed", LossCause.NO_RESTART_ASSUMED, "root.feed_in.d.kwh", 3_000, 3_000)
     assert (notice,) == scene.nodes[0].node.cluster.state.continuous_queries.losses
+
+
+def test_a_catalog_keeps_the_patterns_of_its_deletions():
+    """The content of a fixture lacks the changes that a pipe has yet to send."""
+    disk = Opened("format9-one-files-killed").nodes[0].disk
+    manifest = load_manifest(disk, directory_of(disk))
+    (piped,) = [database for database in manifest.databases if database.path == "root.piped"]
+    spans = {
+        Span.of(SpanKind.EXACT_DELETE, "root.piped.d.v", 303, 303),
+        Span.of(SpanKind.DROPPED_SERIES, "root.piped.*.dropped"),
+    }
+    assert spans <= {*piped.changes.backlog.taken, *piped.changes.backlog.waiting}
+    assert () != manifest.recent_deletions
+
+
+def test_the_seals_of_a_half_done_move_are_read():
+    """A node would copy the move again if it could not read them, and the content would not show that."""
+    disk = Opened("format9-four-moving-killed").nodes[3].disk
+    seals = [path.removesuffix(".sealed").split("/moves/") for path in disk.files() if path.endswith(".sealed")]
+    assert [] != seals
+    assert None not in [MoveStaging(disk, directory, int(move)).sealed() for directory, move in seals]
 
 
 @pytest.mark.slow

@@ -281,6 +281,27 @@ def sparse_blocks_of_format_8(session, turn):
         session.insert_columns(groups)
 
 
+def deletes_of_format_9(session, turn):
+    """Deletions that carry their patterns. The backlog of a piped database also gets a dropped series."""
+    first = 100 * turn
+    session.execute(f"CREATE TIMESERIES root.exact.d.v{turn}(alias{turn}) INT64")
+    for device in ("root.exact.d", "root.exact.deep.d"):
+        session.insert_rows([(device, first + at, [f"v{turn}", "gone"], [at, at]) for at in range(4)])
+    session.execute(f"DELETE FROM root.exact.d.alias{turn} WHERE time = {first}")
+    session.execute(f"DELETE FROM root.exact.**.v{turn} WHERE time = {first + 1}")
+    session.execute("DELETE TIMESERIES root.exact.*.gone")
+    session.insert_row("root.piped.d", first, ["dropped"], [turn])
+    session.execute("DELETE TIMESERIES root.piped.*.dropped")
+
+
+def tag_keys_of_format_9(session, turn):
+    """Each round frees the tag keys of the round before, and claims others for the same path."""
+    if turn > 1:
+        session.execute("DELETE TIMESERIES root.keyed.press.**")
+    assert {"root.keyed.press": [(f"key{turn}",)]} == session.tag_keys("root.keyed.press", [f"key{turn}"])
+    session.insert_row("root.keyed.press.a", turn, ["v"], [turn])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -308,3 +329,6 @@ if __name__ == "__main__":
             if number >= 8:
                 sparse_blocks_of_format_8(session, turn)
                 negative_totals_of_format_8(session, turn)
+            if number >= 9:
+                deletes_of_format_9(session, turn)
+                tag_keys_of_format_9(session, turn)
