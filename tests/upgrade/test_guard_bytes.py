@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeyChanges
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
@@ -11,6 +13,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     RunNotes,
 )
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord, RangesChanged, SeriesTimes
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
@@ -19,7 +22,7 @@ from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement,
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.protocol.payloads.reader import blob, text
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, text
 from iotdb_cluster.types.backlog import Span, SpanKind
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
@@ -82,6 +85,16 @@ def test_incomplete_ranges():
     )
     step = IncompleteRangesChanged(RangesChanged("d", (expected,), (plain,), (b"\xee",)))
     assert (step, data) == (decode_change(EntryKind.CONTINUOUS_QUERY, data), step.encode())
+
+
+@pytest.mark.parametrize(
+    ("cause", "number"),
+    [(LossCause.DELETE_UNCLEAR, "1b"), (LossCause.DELETE_OF_ONLY_COPY, "1c"), (LossCause.POINTS_MISSING, "3c")],
+)
+def test_the_causes_of_losses_keep_their_numbers(cause, number):
+    data = bytes.fromhex(f"00000001 71 {number} 00000001 74 0000000000000001 0000000000000002")
+    loss = Loss("q", cause, "t", 1, 2)
+    assert (loss, data) == (Loss.read(PayloadReader(data, "a loss")), loss.encode())
 
 
 def test_tag_key_changes():

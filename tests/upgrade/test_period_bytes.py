@@ -5,14 +5,17 @@ import zlib
 import pytest
 
 from iotdb_cluster.protocol.payloads.periods import (
+    PAGED_OFFER,
     Detail,
     DisputedTimes,
+    HistoryMark,
     ListedPeriod,
     OfferHead,
     PeriodsPage,
     PeriodsRequest,
     PresentPage,
     PresentRequest,
+    WideSeries,
     decode_message,
 )
 from iotdb_cluster.protocol.payloads.records import encode_record
@@ -35,6 +38,14 @@ DELETION = Deletion(2, "root.sg.d", 7)
 
 MESSAGES = {
     OfferHead(1, b"n", "d", b"m"): "0a000100000000000000010b0002000000016e0b000300000001640b0004000000016d00",
+    OfferHead(1, b"n", "d", b"m", (WideSeries("d", "v", DataType.DOUBLE),), (HistoryMark("d", 2, b"h"),)): (
+        "0a000100000000000000010b0002000000016e0b000300000001640b0004000000016d"
+        "0f00050c000000010b000100000001640b000200000001760800030000000400"
+        "0f00060c000000010b000100000001640a000200000000000000020b000300000001680000"
+    ),
+    ListedPeriod(-1, 2, 3, key=b"k"): (
+        "0a0001ffffffffffffffff0a000200000000000000020a000300000000000000030b0005000000016b00"
+    ),
     PeriodsRequest(1, "d", -1, 2, Detail.FILES): (
         "0a000100000000000000010b000200000001640a0003ffffffffffffffff0a000400000000000000020800050000000300"
     ),
@@ -55,6 +66,11 @@ MESSAGES = {
 def test_a_message_keeps_its_bytes(message):
     assert bytes.fromhex(MESSAGES[message]) == encode_record(message)
     assert message == decode_message(type(message), bytes.fromhex(MESSAGES[message]))
+
+
+def test_a_paged_offer_keeps_its_first_bytes_and_the_details_keep_their_numbers():
+    assert b"periods\n" == PAGED_OFFER
+    assert [1, 2, 3] == [Detail.KNOWN_CHECKSUMS, Detail.ALL_CHECKSUMS, Detail.FILES]
 
 
 def checksum_of_all_types():
@@ -80,11 +96,17 @@ def test_a_saved_checksum_keeps_its_key_and_its_bytes():
     assert "028220b114fc5a976e02818c44ee6d2001000000000000000200000000000000f82bcaaa" == saved_checksums().hex()
 
 
+def test_a_saved_checksum_is_read_again():
+    cache = ChecksumCache(MemoryDisk({"data/7/checksums": saved_checksums()}), "data/7")
+    assert Checksum(1, 2) == cache.get(bytes.fromhex("028220b114fc5a976e02818c44ee6d20"))
+
+
 def test_disputes_keep_their_bytes():
     disk = MemoryDisk()
     Disputes(disk, "data/7").add("root.sg", [Span(-1, 2)])
     body = b'{"root.sg": [[-1, 2]]}'
     assert zlib.crc32(body).to_bytes(4, "little") + body == disk.read("data/7/disputes")
+    assert {"root.sg": (Span(-1, 2),)} == Disputes(disk, "data/7").by_database()
 
 
 def test_recent_deletions_are_stored_from_format_9_on():
