@@ -14,12 +14,16 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
+from tests.apps.backup.conftest import Server
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
+from tests.damage.faults import cut, flip
+from tests.nodes.rig import one_node
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.project.followers import Followers, points_below
 from tests.upgrade.content import as_printed_now, content_at
 from tests.upgrade.make_fixtures import flush, running_cluster, write
+from tests.upgrade.plant import SPREAD, WHOLE, change_plant, create_plant, plant_at, plant_in_replicas_of, replica_of
 from tests.upgrade.releases import (
     PROJECT,
     RELEASE_0_3_0,
@@ -38,6 +42,8 @@ THIS = Release(PROJECT, NEWEST_FORMAT)
 SHORT_LOG = 200
 """With so few entries, a node that was off catches up by a snapshot."""
 WHOLE_LOG = 1_000_000
+TINY_LOG = 20
+"""A leader keeps ten times as many entries for a node that is off."""
 
 
 def command(*arguments):
@@ -68,9 +74,23 @@ def machines(tmp_path):
     kill_all(found)
 
 
-def steady_writers(machines):
+def writers_of(machines, paths, **options):
     cluster = SimpleNamespace(nodes=[SimpleNamespace(ip=each.host, client_port=each.client_port) for each in machines])
-    return [Writer(cluster, group) for group in GROUPS[:3]]
+    return [Writer(cluster, path, **options) for path in paths]
+
+
+def steady_writers(machines):
+    return writers_of(machines, GROUPS[:3])
+
+
+def spread_writers(machines):
+    """One writer for each data group, all in one spread database."""
+    with Session(machines[0].address, dialect="current") as session:
+        session.execute(f"CREATE DATABASE root.s0_spread WITH DATA_REGION_GROUP_NUM={len(machines)}")
+        report = session.report()
+    paths = {report.header_of(f"{path}.d"): path for path in (f"root.s0_spread.m{number}" for number in range(50))}
+    assert len(machines) == len(paths)
+    return writers_of(machines, paths.values(), pause_s=0.02)
 
 
 def sparse_writers(machines):
@@ -228,9 +248,11 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
         assert [] == edge.rows("SHOW PIPE LOSSES") + edge.rows("SHOW CQ LOSSES")
 
 
-def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path):
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("number", "version"), [(4, "0.3.2"), (8, "0.7.0")])
+def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, number, version):
     """Both releases offer and pull moves, hand groups over, drop databases and refuse requests for moved slots."""
-    old = Release.unpacked(4, tmp_path)
+    old = Release.unpacked(number, tmp_path)
     members = first, second, third = list(machines)
     for machine, release in ((first, THIS), (second, old), (third, old)):
         machine.start(release, members)
@@ -238,8 +260,9 @@ def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path):
     for turn, machine in ((1, first), (2, second)):
         write(old, machine, turn, "files")
         flush(old, members)
-    before = without_writers(content_at(second, 4))
-    writers = steady_writers(members)
+    before = without_writers(content_at(second, number))
+    writers = spread_writers(members) if number >= FORMAT_8 else []
+    writers += steady_writers(members)
     newcomer = Machine(tmp_path / "n4", "127.0.0.1")
     machines.append(newcomer)
     try:
@@ -253,14 +276,139 @@ def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path):
     finally:
         for writer in writers:
             writer.stop()
-    assert (4, False, ["0.3.2", VERSION, VERSION]) == upgrade_of(first)
+    assert (number, False, [version, VERSION, VERSION]) == upgrade_of(first)
 
     # Nothing of the new format has been stored, so the earlier release still opens these directories.
     for machine in (first, newcomer):
         restart(machine, old, members)
     for machine in members:
-        assert before == without_writers(content_at(machine, 4))
+        assert before == without_writers(content_at(machine, number))
         assert_nothing_is_lost(machine, writers)
+
+
+def groups_with(event, machine):
+    """The data groups for which a node has logged this event."""
+    return {json.loads(line)["group"] for line in machine.log().splitlines() if f'"event": "{event}"' in line}
+
+
+def damage_two_groups(machine, report):
+    """The start finds the damage in one group, and the running replica finds it in the other. Returns both."""
+    of_whole = report.storage_groups[WHOLE]
+    of_spread = min(set(report.buckets[SPREAD]) - {of_whole})
+    for group, database, damage, place in ((of_whole, WHOLE, flip, 0.02), (of_spread, SPREAD, cut, 0.5)):
+        files = list(machine.data.glob(f"data/{group}/{database}/*.parquet"))
+        assert [] != files
+        for file in files:
+            damage(file, place)
+    return {of_whole, of_spread}
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("receiver", ["earlier", "present"])
+def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_path, receiver):
+    """The third node is the only one of its release, so each of its sources has the other one."""
+    old = Release.unpacked(FORMAT_8, tmp_path)
+    own, other = (old, THIS) if receiver == "earlier" else (THIS, old)
+    first, second, third = machines
+    for machine in machines:
+        machine.start(own if machine is third else other, machines, log_keep_entries=TINY_LOG)
+    wait_until_settled(machines)
+    create_plant(first)
+    points = change_plant(third, 1, {})
+    flush(old, machines)
+    writers = spread_writers(machines) + writers_of(machines, GROUPS[:1], pause_s=0.02)
+    try:
+        wait_for(all_written(writers, 20), "both releases take the writes", 120)
+        report = first.report()
+        third.stop()
+        points = change_plant(first, 2, points)
+        wait_for(all_written(writers, 13 * TINY_LOG), "each log has dropped what the third node lacks")
+        third.start(own, machines, log_keep_entries=TINY_LOG)
+        wait_for(lambda: set(report.group_members) == groups_with("snapshot_installed", third), "it has snapshots")
+        wait_for(all_written(writers, 20), "writes go on", 120)
+        assert points == plant_in_replicas_of(third)
+
+        # With a short log, another snapshot could replace the damaged files before their repair.
+        for machine in (first, second):
+            restart(machine, other, machines, WHOLE_LOG)
+        third.stop()
+        damaged = damage_two_groups(third, report)
+        points = change_plant(second, 3, points)
+        third.start(own, machines, log_keep_entries=WHOLE_LOG)
+        wait_for(lambda: damaged == groups_with("data_group_repaired", third), "both groups are repaired")
+        wait_for(all_written(writers, 20), "writes go on", 120)
+    finally:
+        for writer in writers:
+            writer.stop()
+    wait_until_settled(machines)
+    assert (FORMAT_8, False) == upgrade_of(first)[:2]
+    for machine in machines:
+        assert points == plant_in_replicas_of(machine)
+        for writer in writers:
+            found = replica_of(machine, f"{writer.group}.d.v")
+            assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
+
+
+def test_backups_go_on_in_a_destination_of_release_0_7_0_which_then_changes_nothing_there(machines, tmp_path):
+    old, (upgraded, empty, _) = Release.unpacked(FORMAT_8, tmp_path), machines
+    dest = tmp_path / "backup"
+
+    def old_command(*words):
+        arguments = ("-m", "iotdb_cluster.cli.main", *words)
+        process = old.python(*arguments, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        said = process.communicate(timeout=120)[0]
+        return process.returncode, said
+
+    def files():
+        return {path: path.read_bytes() for path in dest.glob("*/**/*") if path.is_file()}
+
+    def restored(generation, name):
+        with one_node(tmp_path / name) as node:
+            server = Server(node.client_address)
+            server.run("restore", dest, "--at", generation)
+            return plant_at(server.address)
+
+    for machine in (upgraded, empty):
+        machine.start(old, [machine])
+    for machine in (upgraded, empty):
+        wait_until_settled([machine])
+    create_plant(upgraded)
+    points = {1: change_plant(upgraded, 1, {})}
+    assert 0 == old_command("backup", dest, "--node", upgraded.address)[0]
+    # This release makes the second generation before the upgrade, and the third one after it.
+    points[2] = change_plant(upgraded, 2, points[1])
+    Server((upgraded.host, upgraded.client_port)).run("backup", dest)
+    upgraded.stop()
+    old_directory = shutil.copytree(upgraded.data, tmp_path / "old directory")
+    upgraded.start(THIS, [upgraded])
+    wait_until_settled([upgraded])
+    wait_for(lambda: upgraded.report().cluster_format == NEWEST_FORMAT, "the upgrade is complete", 120)
+    points[3] = change_plant(upgraded, 3, points[2])
+    Server((upgraded.host, upgraded.client_port)).run("backup", dest)
+
+    before = files()
+    refusal = (
+        f"a meta snapshot of format {NEWEST_FORMAT}, which release 0.7.0 cannot read. "
+        f"Nothing is damaged: install release {VERSION} or later\n"
+    )
+    # The last two have the cluster of this backup, so only its format keeps them from pruning.
+    for words in (
+        ("restore", dest, "--node", empty.address),
+        ("backup", dest, "--verify"),
+        ("backup", dest, "--keep", 1, "--node", upgraded.address),
+        ("backup", dest, "--keep", 1, "--from-dir", old_directory),
+    ):
+        exit_status, said = old_command(*words)
+        assert (1, refusal) == (exit_status, said.rpartition(" has ")[2]), said
+        assert {} != before == files()
+    assert {} == plant_at(empty.address)
+
+    exit_status, said = old_command("restore", dest, "--at", 2, "--node", empty.address)
+    assert (0, points[2]) == (exit_status, plant_at(empty.address)), said
+    assert points == {generation: restored(generation, f"restored{generation}") for generation in points}
+    said = Server((upgraded.host, upgraded.client_port)).run("backup", dest, "--keep", 2)
+    assert "removed generation 1\nremoved generation 2\n" in said
+    assert points[3] == restored(3, "restored after pruning")
 
 
 def test_the_release_of_format_3_refuses_later_backups_and_changes_nothing(machines, tmp_path):
