@@ -1,13 +1,15 @@
 """The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
 
 import structlog
 
+from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content, staged_content
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
+from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
-from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.cluster.transfer.offers import Offer
@@ -29,6 +31,10 @@ INSTALL_WAIT_MS = 10_000
 """A leader waits so long for a follower that responds to take an install. With the bulk, it needs only moments."""
 
 
+class Member(snapshots.Member, Protocol):
+    installs: LoggedInstalls
+
+
 class GroupMoveState:
     """Applies the steps of moves at one member, and keeps what they need besides the slot states in the log.
 
@@ -43,7 +49,7 @@ class GroupMoveState:
         self,
         member: Member,
         slots: HeldSlots,
-        sender: SnapshotSender,
+        sender: snapshots.SnapshotSender,
         database_of: Callable[[str], str | None],
         flush: Callable[[], None],
         install_wanted: Callable[[GroupStep], None],
@@ -58,6 +64,8 @@ class GroupMoveState:
         self._fences: dict[int, LogIndex] = {}
         """The log index of each fence applied since the start, by move."""
         self._offers: dict[int, list[Offer]] = {}
+        self._giving_up: int | None = None
+        """The move whose staged files are being deleted to make room."""
         self._last_install: LogIndex = 0
         self._awaits_until_ms = 0
         """Until then, a leader waits for its followers to take the entry `_last_install`."""
@@ -97,10 +105,21 @@ class GroupMoveState:
                 content = staged_content(self._member.store, step)
             except RequestError as refusal:
                 return refusal
-            if content is None:
+            if content is None or step.move == self._giving_up:
                 self._install_wanted(step)
                 return Busy(f"the files of move {step.move} are not here yet")
         return None
+
+    def begin_giving_up(self, move: int) -> bool:
+        """Refuse the install of a move while its staged files are deleted. False if the member has that install."""
+        is_applied = any(state.move == move for _, _, state in self._slots.states.runs)
+        if self._member.is_closed or is_applied or self._member.installs.has_move(move):
+            return False
+        self._giving_up = move
+        return True
+
+    def end_giving_up(self) -> None:
+        self._giving_up = None
 
     def apply(self, entry_id: EntryId, step: GroupStep) -> None:
         self._note_fence(entry_id.index, step, has_content=bool(self._slots.in_slots(step.slots)))

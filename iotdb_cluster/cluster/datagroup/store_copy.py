@@ -211,7 +211,7 @@ class StoreCopy:
         async def read(offset: int) -> bytes:
             return disk.read(path, offset, PULL_BYTES)
 
-        if is_kept_aside(disk, path, file):
+        if not disk.exists(path) or is_kept_aside(disk, path, file):
             return
         aside = free_aside_path(disk, path)
         if not disk.link(path, aside):

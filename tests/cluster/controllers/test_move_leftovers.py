@@ -6,8 +6,13 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from iotdb_cluster.cluster.controllers.moves.leftovers import READ_INDEX_INTERVAL_MS, MoveLeftovers
+from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.replication.waiting import NotLeader
-from iotdb_cluster.storage.partition.moves import Decision, MoveBook
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.protocol.payloads.moves import GroupStep, step_payload
+from iotdb_cluster.storage.partition.moves import Decision, MoveBook, MoveStep
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
 
 SOURCE, TARGET = GroupId(7), GroupId(1)
@@ -25,7 +30,8 @@ class Replica:
         self.member = Mock(group=TARGET, applied=EntryId(1, applied), read_index=AsyncMock(return_value=COMMIT_INDEX))
         self.member.lacks_room_for_copy = False
         self.member.store.staged_moves.return_value = [1]
-        clock, runtime = SimpleNamespace(now_ms=lambda: self.now_ms), SimpleNamespace(call_soon=lambda work: work())
+        clock = SimpleNamespace(now_ms=lambda: self.now_ms)
+        runtime = SimpleNamespace(call_soon=lambda work: work(), run_in_turn=AsyncMock(side_effect=lambda work: work()))
         self.leftovers = MoveLeftovers(SimpleNamespace(clock=clock, runtime=runtime), [self.member])
 
     def deletions_after(self, book):
@@ -55,3 +61,25 @@ def test_a_group_that_does_not_commit_is_asked_again_later():
     assert 0 == replica.deletions_after(FORGOTTEN)
     replica.now_ms += READ_INDEX_INTERVAL_MS
     assert 1 == replica.deletions_after(FORGOTTEN)
+
+
+def test_the_log_takes_no_install_while_its_files_are_given_up():
+    """Before format 9, an install names its files. It would find them complete until the first one is deleted."""
+    replica = Replica(COMMIT_INDEX - 1)
+    member = replica.member
+    member.configure_mock(lacks_room_for_copy=True, is_closed=False)
+    member.slots.states.runs = ()
+    member.installs.has_move.return_value = False
+    member.raft.commit_index = 0
+    member.raft.log.contains.return_value = False
+    member.store.snapshot.return_value.manifest.files = ()
+    member.moves = GroupMoveState(member, member.slots, Mock(), Mock(), Mock(), Mock())
+    install = step_payload(GroupStep(MoveStep.INSTALL, 1, (1,), 5, MoveContent(EntryId(1, 5)).encode()))
+    request = Mock(entries=[Entry(1, 1, install.kind, install.body)])
+    refusals = []
+    member.store.staging(1).remove.side_effect = lambda kept: refusals.append(member.moves.lacks_files(request))
+
+    replica.deletions_after(FORGOTTEN)
+
+    assert [Busy] == [type(refusal) for refusal in refusals]
+    assert member.moves.lacks_files(request) is None, "files that it has pulled again count"

@@ -64,24 +64,16 @@ class MoveLeftovers:
 
     async def _give_up(self, member: DataGroupMember, move: int) -> bool:
         """Delete the staged files of a move, unless the replica has its install. True if they are gone."""
-        staging = member.store.staging(move)
-
-        def unseal() -> bool:
-            """In a turn, so that the log cannot take the install between the check and the removal."""
-            is_known = any(state.move == move for _, _, state in member.slots.states.runs)
-            if member.is_closed or is_known or member.installs.has_move(move):
-                return False
-            staging.disk.remove(staging.sealed_path)
-            return True
-
-        if not await self._context.runtime.run_in_turn(unseal):
+        runtime = self._context.runtime
+        if not await runtime.run_in_turn(partial(member.moves.begin_giving_up, move)):
             return False
         # Later moves may have replaced all states of its slots, although the store still has files of this one.
         in_use = member.store.snapshot(with_series=False)
         try:
-            staging.remove(frozenset(file.directory_path for file in in_use.manifest.files))
+            member.store.staging(move).remove(frozenset(file.directory_path for file in in_use.manifest.files))
         finally:
             member.store.release(in_use)
+            runtime.call_soon(member.moves.end_giving_up)
         log.info("staged_files_given_up", group=member.group, move=move)
         return True
 
