@@ -396,6 +396,24 @@ def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica(
     assert sorted([b"of an earlier replica", content]) == sorted(kept)
 
 
+def test_a_disputed_file_that_somebody_has_removed_does_not_stop_the_copy():
+    absence = Absence(disk=SimDisk(Random(1)))
+    follower = absence.follower
+    absence.miss(day(3, value=2))
+    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    path = f"{DIRECTORY}/{files_of(follower)[1].directory_path}"
+    source = Source(absence.leader.store, absence.leader.disk)
+    read_file = source.read_file
+
+    async def read_after_removal(*arguments):
+        follower.disk.remove(path)
+        return await read_file(*arguments)
+
+    source.read_file = read_after_removal
+    copy(source, follower.store, follower.disk)
+    assert content_hash(absence.leader.store) == content_hash(follower.store)
+
+
 def test_a_damaged_file_does_not_replace_a_namesake_that_was_kept_aside():
     bench = replica(days_per_flush=DAYS, disk=SimDisk(Random(1)))
     disk = bench.disk
