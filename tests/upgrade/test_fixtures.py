@@ -1,10 +1,8 @@
 """Directories and backups that earlier releases wrote open whole."""
 
-import hashlib
 import json
 import tarfile
 from datetime import UTC, datetime
-from functools import cache
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -22,24 +20,18 @@ from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
 from tests.sim.cluster.backup_calls import BackupCalls
-from tests.sim.conftest import no_garbage_collection
+from tests.sim.conftest import each_hash_once, no_garbage_collection
 from tests.upgrade.content import content_at
 from tests.upgrade.make_fixtures import FIXTURES, SCENARIOS
 from tests.upgrade.opened import Opened
 from tests.upgrade.releases import COMMITS
 from tests.upgrade.stores import directory_of
 
-__all__ = ["no_garbage_collection"]
+__all__ = ["each_hash_once", "no_garbage_collection"]
 
 QUICK_CASE = 5, "one-files-killed"
 LANDING_SCENARIOS = "one-files-killed", "three-log-killed", "four-moving-killed"
 """Before each landing, every format is opened from its files, from its log, and in the middle of a move."""
-
-
-@pytest.fixture(autouse=True)
-def each_hash_once(monkeypatch):
-    """The stored passwords have the real cost, and each node would compute the same hashes after each start."""
-    monkeypatch.setattr(hashlib, "scrypt", cache(hashlib.scrypt))
 
 
 def flush(scene):
