@@ -24,6 +24,14 @@ def leads_its_group(node):
     )
 
 
+def test_a_rolling_restart_hands_groups_over_and_fails_no_write(cluster_of, writers):
+    cluster = cluster_of(3)
+    rows = writers(cluster, ("root.one", "root.other"))
+    wait_for(all_written(rows, 50), "rows")
+    restart_each_node(cluster, rows)
+
+
+@pytest.mark.long
 def test_a_rolling_restart_hands_groups_over_and_fails_no_write_also_when_slots_have_moved(cluster_of, writers):
     cluster = cluster_of(4)
     rows = writers(cluster, (*groups_that_will_move(cluster, 2), "root.other"))
@@ -31,6 +39,10 @@ def test_a_rolling_restart_hands_groups_over_and_fails_no_write_also_when_slots_
     cluster.add_node()
     wait_for(lambda: has_settled(cluster, 5), "slots with rows have moved to the fifth")
     cluster.wait_until_ready()
+    restart_each_node(cluster, rows)
+
+
+def restart_each_node(cluster, rows):
     for node in cluster.nodes:
         # Each of them leads something when it is stopped: after a while its own group is its again.
         wait_for(lambda node=node: leads_its_group(node), f"{node.name} leads its group")

@@ -76,7 +76,7 @@ def labels_of(session, device):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("node_count", [1, 3])
+@pytest.mark.parametrize("node_count", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
     with running(new_nodes(tmp_path, node_count, replica_num=min(node_count, 2), **CALM)) as nodes, quick_queries():
         wait_until_settled(nodes)

@@ -39,7 +39,10 @@ def test_a_node_runs_from_it_and_loads_nothing_that_only_people_and_the_gateway_
     subprocess.run([bare_python, "-c", code], check=True, cwd=tmp_path)
 
 
-@pytest.mark.parametrize("arguments", [["--help"], ["gateway", "--help"], ["init", "--systemd"], ["demo"]])
+@pytest.mark.parametrize(
+    "arguments",
+    [["--help"], ["gateway", "--help"], ["init", "--systemd"], pytest.param(["demo"], marks=pytest.mark.long)],
+)
 def test_commands_need_no_extras_and_no_clone(bare_python, tmp_path, arguments):
     command = bare_python.parent / "iotdb-cluster"
     done = subprocess.run([command, *arguments], capture_output=True, text=True, cwd=tmp_path, check=True)

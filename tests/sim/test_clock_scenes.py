@@ -229,7 +229,7 @@ def play_wrong_clocks(seed):
     assert ([], []) == (scene.problems(), scene.warnings())
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (0, *range(2, 30)))])
 def test_random_wrong_clocks_cost_no_point_and_no_result(seed):
     play_wrong_clocks(seed)
 

@@ -69,7 +69,7 @@ def damage_the_schema(node: SimNode, group: GroupId) -> None:
     node.damaged.add(path)
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_all_nodes_write_all_their_start_files_again(nodes: int) -> None:
     scene = MovingScene(nodes, log_keep_entries=4).boot()
     scene.write_everywhere()

@@ -35,7 +35,9 @@ class EmptyHoursScene(ClockScene):
         return [row[4] for row in self.rows("SHOW CQS")]
 
 
-@pytest.mark.parametrize(("nodes", "error_ms"), [(1, YEAR_MS), (3, YEAR_MS), (1, 3 * DAY_MS)])
+@pytest.mark.parametrize(
+    ("nodes", "error_ms"), [(1, YEAR_MS), pytest.param(3, YEAR_MS, marks=pytest.mark.long), (1, 3 * DAY_MS)]
+)
 def test_a_clock_that_is_ahead_invents_no_results_and_they_come_when_their_time_has_come(nodes, error_ms):
     scene = EmptyHoursScene(nodes)
     computed_until = scene.computed_until()

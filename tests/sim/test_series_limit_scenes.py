@@ -129,7 +129,7 @@ def with_refused_target(nodes=1, **settings):
     return scene
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_a_refused_target_holds_up_neither_the_results_nor_the_expiry_of_other_devices(nodes):
     scene = with_refused_target(nodes)
     assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")

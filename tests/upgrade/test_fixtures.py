@@ -30,8 +30,14 @@ from tests.upgrade.stores import directory_of
 __all__ = ["each_hash_once", "no_garbage_collection"]
 
 QUICK_CASE = 5, "one-files-killed"
-LANDING_SCENARIOS = "one-files-killed", "three-log-killed", "four-moving-killed"
-"""Before each landing, every format is opened from its files, from its log, and in the middle of a move."""
+LANDING_SCENARIOS = "one-files-killed", "one-log-killed"
+"""Before each landing, every format is opened from the files and from the log of one node."""
+LANDING_CLUSTERS = (
+    (1, "three-log-killed"),
+    (NEWEST_FORMAT - 1, "three-log-killed"),
+    (NEWEST_FORMAT, "four-moving-killed"),
+)
+"""So are these clusters: the oldest one, that of the last upgrade, and one in the middle of a move."""
 
 
 def flush(scene):
@@ -44,7 +50,8 @@ def flush(scene):
 
 
 def case_of(number, scenario):
-    marker = pytest.mark.slow if scenario in LANDING_SCENARIOS else pytest.mark.long
+    is_landing = scenario in LANDING_SCENARIOS or (number, scenario) in LANDING_CLUSTERS
+    marker = pytest.mark.slow if is_landing else pytest.mark.long
     return pytest.param(number, scenario, marks=() if (number, scenario) == QUICK_CASE else marker)
 
 
