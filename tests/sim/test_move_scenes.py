@@ -231,9 +231,8 @@ def test_a_damaged_file_of_a_slot_that_has_moved_is_pulled_again_with_all_that_b
     chosen = moved_files(victim, group)[0]
     victim.disk.flip_somewhere(chosen)
     victim.start()
-    assert len(victim.node.groups) == groups - 1
-    scene.run_until(lambda: None if len(victim.node.groups) == groups else "not repaired", MINUTE_MS, "the repair")
-    assert f"damaged/{chosen}" in victim.disk.files()
+    # A start finds damage only in a footer. The check in the background finds any other.
+    scene.until(lambda: f"damaged/{chosen}" in victim.disk.files() and len(victim.node.groups) == groups)
     scene.write_everywhere()
     scene.check_everything()
 

@@ -98,7 +98,7 @@ def test_power_cuts_while_files_are_linked_and_sealed_lose_nothing(seed):
         scene.crash(victim)
         scene.run_ms(random.choice([10, 1_500]))
         victim.start()
-    scene.until(lambda: len(set(scene.bucket_owners())) == 3)
+    scene.until(lambda: scene.table is not None and len(set(scene.bucket_owners())) == 3)
     scene.balanced()
     scene.check_everything()
 
