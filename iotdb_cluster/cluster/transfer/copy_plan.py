@@ -159,26 +159,26 @@ class _DatabasePlanner:
     async def _keep_equal(self, holding: Holding, ranges: Sequence[_Range]) -> list[_Range]:
         """Keep the periods of a holding that have the source's points. Return the ranges afterwards."""
         own = list(periods_of(holding.files, deletions_of(self.database, holding.deletions)))
-        missed = self._missed_deletions(holding)
+        guesses = self._guess_missed_deletions(holding)
         after: list[_Range] = []
         for pair in pair_up(own, ranges):
             is_open = pair.own and pair.other and all(each.wanted is not None for each in pair.other)
-            if is_open and await self._keeps(holding, pair, missed):
+            if is_open and await self._keeps(holding, pair, guesses):
                 after.append(_Range(pair.first, pair.last, None))
             else:
                 after += pair.other
         return after
 
-    async def _keeps(self, holding: Holding, pair: Pair[Period, _Range], missed: Sequence[Deletion]) -> bool:
-        """Choose the own periods of a range, if they have the source's points as they are or after `missed`."""
+    async def _keeps(self, holding: Holding, pair: Pair[Period, _Range], guesses: Sequence[Sequence[Deletion]]) -> bool:
+        """Choose the own periods of a range, if they have the source's points after the deletions of one guess."""
         if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
             return False
-        candidates: list[tuple[tuple[Period, ...], object]] = [(pair.own, holding)]
-        after_missed = tuple(_with_deletions(period, missed) for period in pair.own)
-        if after_missed != pair.own:
-            # A deletion that the source has and this replica lacks has nearly always changed the checksum.
-            # But a copy may have the same deletion already, restricted to other times.
-            candidates.insert(1 if holding.is_copy else 0, (after_missed, (holding, "missed")))
+        candidates: list[tuple[tuple[Period, ...], object]] = []
+        for position, missed in enumerate(guesses):
+            periods = tuple(_with_deletions(period, missed) for period in pair.own)
+            if all(periods != earlier for earlier, _ in candidates):
+                # Each guess is an origin of its own, so that its deletions do not reach the periods of another guess.
+                candidates.append((periods, holding if periods == pair.own else (holding, position)))
         if holding.is_copy:
             if any(self._keeps_identical(periods, origin, pair.other) for periods, origin in candidates):
                 return True
@@ -217,19 +217,29 @@ class _DatabasePlanner:
         common_bytes = sum(file.size for period in pair.own for file in period.files if file.digest in digests)
         return 2 * common_bytes < sum(period.size for period in pair.own)
 
-    def _missed_deletions(self, holding: Holding) -> list[Deletion]:
-        """The source's deletions that a holding has probably not seen, numbered so that they affect all its files.
+    def _guess_missed_deletions(self, holding: Holding) -> list[list[Deletion]]:
+        """Lists of the source's deletions that a holding may lack, the likeliest first. One of the lists is empty.
 
-        This is only a guess, which the checksums confirm. It saves a full copy after a deletion over the whole history.
+        The deletions are numbered so that they affect all files of the holding. The checksums confirm a guess, which
+        saves a full copy after a deletion over the whole history.
         """
         source = self.offer.manifest
         pending = self._unnumbered(holding.deletions)
         seen = pending | self._unnumbered(holding.recent_deletions)
-        missed = [each for each in self._unnumbered(source.deletions) if each not in pending]
-        missed += [each for each in self._unnumbered(source.recent_deletions) if each not in seen]
+        unseen = dict.fromkeys(each for each in self._unnumbered(source.recent_deletions) if each not in seen)
+        lacking = dict.fromkeys(each for each in self._unnumbered(source.deletions) if each not in pending) | unseen
         numbers = [*(file.clean for file in holding.files), *(each.number for each in holding.deletions)]
         first_number = max(numbers, default=0) + 1
-        return [replace(each, number=number) for number, each in enumerate(dict.fromkeys(missed), first_number)]
+        numbered = {each: replace(each, number=number) for number, each in enumerate(lacking, first_number)}
+        all_lacking = list(numbered.values())
+        if holding.is_copy:
+            # A copy may have the same deletions already, restricted to other times.
+            return [[], all_lacking]
+        if not holding.recent_deletions:
+            return [all_lacking, []]
+        # The source may still have a deletion that this replica has compacted away, or that a copy has restricted.
+        # It would hide the points that were written after it. So it counts only in case it has run a second time.
+        return [[numbered[each] for each in lacking if each in unseen], all_lacking, []]
 
     def _unnumbered(self, deletions: Sequence[Deletion]) -> dict[Deletion, None]:
         return dict.fromkeys(replace(each, number=0) for each in deletions_of(self.database, deletions))
