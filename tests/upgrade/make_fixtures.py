@@ -32,6 +32,9 @@ SCENARIOS = [
 Before format 9, the fourth node of `moving` has only begun to join, and has no data group yet.
 """
 
+FURTHER_FIXTURES = [(8, "four-installed-killed")]
+"""`installed` is what `moving` is from format 9 on. It has a name of its own, because released fixtures stay."""
+
 
 def write(release, machine, turn, kept):
     script = Path(__file__).parent / "workload.py"
@@ -72,7 +75,7 @@ def running_cluster(release, nodes, kept, directory, *, ports=None):
             wait_until_settled(members)
         write(release, members[0], 3, kept)
         found = content_at(members[0], release.format)
-        if kept == "moving":
+        if kept in ("moving", "installed"):
             spare.start(release, members, joins=True, **settings)
             wait_for(lambda: '"step": "install"' in spare.log(), "a move is installed", 120)
             members = machines

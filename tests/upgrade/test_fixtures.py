@@ -22,13 +22,14 @@ from tests.nodes.rig import one_node
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.conftest import each_hash_once, no_garbage_collection
 from tests.upgrade.content import content_at
-from tests.upgrade.make_fixtures import FIXTURES, SCENARIOS
+from tests.upgrade.make_fixtures import FIXTURES, FURTHER_FIXTURES, SCENARIOS
 from tests.upgrade.opened import Opened
 from tests.upgrade.releases import COMMITS
 from tests.upgrade.stores import directory_of
 
 __all__ = ["each_hash_once", "no_garbage_collection"]
 
+ALL_FIXTURES = [(number, scenario) for scenario in SCENARIOS for number in COMMITS] + FURTHER_FIXTURES
 QUICK_CASE = 5, "one-files-killed"
 LANDING_SCENARIOS = "one-files-killed", "one-log-killed"
 """Before each landing, every format is opened from the files and from the log of one node."""
@@ -55,7 +56,7 @@ def case_of(number, scenario):
     return pytest.param(number, scenario, marks=() if (number, scenario) == QUICK_CASE else marker)
 
 
-@pytest.mark.parametrize(("number", "scenario"), [case_of(number, each) for each in SCENARIOS for number in COMMITS])
+@pytest.mark.parametrize(("number", "scenario"), [case_of(*each) for each in ALL_FIXTURES])
 def test_a_directory_opens_whole_and_stays_so(number, scenario):
     scene = Opened(f"format{number}-{scenario}")
     scene.start_all()
