@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.moves import controller
+from iotdb_cluster.cluster.controllers.moves import planner
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -56,7 +56,7 @@ def test_it_waits_for_free_disk_and_for_all_replicas(lacks):
     else:
         scene.crash(other)
     scene.run_ms(5_000)
-    with patch.object(controller, "log") as log:
+    with patch.object(planner, "log") as log:
         scene.remove(leaving)
         scene.run_ms(20_000)
     assert 2 == group_count(scene)
