@@ -174,7 +174,10 @@ class Story:
             saved |= {key for key in self.counted if lost.first <= key[1] <= lost.last}
             for series, time in sorted(saved - self.edge.content().keys()):
                 self.insert(series, time)
-            report_refill(self.edge, RAW, lost)
+            # Like the command, it reports only the times that the present TTL has let it write.
+            first = max(lost.first, self.edge.now - self.ttl_ms + 1) if self.ttl_ms else lost.first
+            if first <= lost.last:
+                report_refill(self.edge, RAW, Span(first, lost.last))
 
     def send(self):
         self.sites.once(deletes=True)

@@ -1,5 +1,7 @@
 """Loses data files of a single node, and brings their points back as `restore --merge` does."""
 
+import re
+
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import IncompleteRangesChanged
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
 from iotdb_cluster.server.services.backups import BackupService
@@ -16,7 +18,7 @@ def lose_files(scene, database, times):
     scene.watch.is_on = False
     node.crash(power_loss=False)
     lost = []
-    paths = [path for path in node.disk.files() if path.startswith("data/") and f"/{database}/" in path]
+    paths = [path for path in node.disk.files() if re.match(rf"data/\d+/{re.escape(database)}/", path)]
     for directory in {path.partition(f"/{database}/")[0] for path in paths}:
         (content,) = [each for each in current_manifest(node.disk, directory).databases if each.path == database]
         for file in content.files:
