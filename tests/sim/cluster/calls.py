@@ -247,6 +247,7 @@ class Connection:
         def arrive() -> None:
             self._arrive(target, frame, seqid)
 
+        caller.network.calls_by_method[method] += 1
         caller.network.trace.message(actor.place, place, method, len(frame))
         caller.network.send(
             actor.place,

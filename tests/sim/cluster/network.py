@@ -4,6 +4,7 @@ It carries messages as bytes. A message is a *send*: what the receiver does with
 own, so a lost answer is a call that was carried out.
 """
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from random import Random
@@ -59,6 +60,7 @@ class Network:
     crashed_us: dict[Place, int] = field(default_factory=dict)
     """When a place crashed last: what it would have sent after that never leaves it."""
     carried: int = 0
+    calls_by_method: Counter[str] = field(default_factory=Counter)
     lost: int = 0
     connections: int = 0
 

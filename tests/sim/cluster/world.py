@@ -507,11 +507,14 @@ class World:
         # Clocks drift, and a node looks for idle readers now and then only.
         self.run_ms(READER_IDLE_TIMEOUTS * self.short_ms * 21 // 20 + 2 * IDLE_CHECK_MS)
         # A group may still go back to its header, which is work. Then the count begins again, but only once a group.
+        # It also begins again after the periodic comparison of checksums. One that never ends is still counted.
         for _ in range(1 + len(self.nodes)):
             before, away = self.network.carried, self._groups_away_from_header()
             tasks = {node.place: node.tasks for node in self.nodes}
+            comparisons = self.network.calls_by_method["presentPeriods"]
             self.run_ms(beats * self.knobs.heartbeat_interval_ms)
-            if not self._groups_away_from_header() < away:
+            has_compared = self.network.calls_by_method["presentPeriods"] > comparisons
+            if not (has_compared or self._groups_away_from_header() < away):
                 break
         links = sum(len(member.raft.progress) for _, member in self.members())
         carried = self.network.carried - before
