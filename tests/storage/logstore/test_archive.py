@@ -43,6 +43,28 @@ def test_entries_are_read_again_after_a_restart():
     assert [None, None] == [archive.file_with(4), archive.file_with(13)]
 
 
+@pytest.mark.parametrize(("index", "prev_term"), [(5, 2), (6, 3), (9, 3)])
+def test_a_follower_can_go_on_at_each_entry_of_a_file(index, prev_term):
+    archive, _ = archive_with((5, 9))
+    run = archive.read(archive.file_with(index)).starting_at(index)
+    assert EntryRun(EntryId(prev_term, index - 1), run_of(index, 9).entries) == run
+
+
+def test_the_files_count_with_their_sizes_after_a_restart():
+    _, disk = archive_with((5, 9), (10, 12))
+    archive, _ = archive_with(disk=disk)
+    first, second = map(disk.size, disk.files())
+    assert [first + second, second, 0] == [archive.bytes_after(index) for index in (4, 9, 12)]
+
+
+def test_nothing_stays_once_the_last_entry_is_dropped():
+    archive, disk = archive_with((5, 9))
+    assert archive
+    archive.drop_up_to(9)
+    assert not archive
+    assert [] == disk.files()
+
+
 def test_entries_stay_in_memory_only_until_they_are_written():
     waiting = []
     archive = LogArchive(SimDisk(Random(0)), GROUP, waiting.append)
@@ -97,3 +119,12 @@ def test_a_file_under_another_name_is_refused():
     disk.put(second, disk.read(first))
     with pytest.raises(Corruption, match="other entries than its name says"):
         archive.read(archive.file_with(7))
+
+
+def test_a_file_of_another_group_is_refused():
+    archive, disk = archive_with((5, 6))
+    LogArchive(disk, GROUP + 1, lambda work: work()).add(run_of(5, 6))
+    own, foreign = disk.files()
+    disk.put(own, disk.read(foreign))
+    with pytest.raises(Corruption, match="no entries of group 7"):
+        archive.read(archive.file_with(5))
