@@ -24,7 +24,7 @@ Read = Callable[[int], Awaitable[bytes]]
 
 
 class ArrivedDamaged(MalformedInput):
-    """A complete copy differs from the offered size or checksums. It was deleted."""
+    """A file that was pulled from its start differs from the offered size or checksums. The copy was deleted."""
 
 
 def is_damage(error: RequestError) -> bool:
@@ -81,7 +81,23 @@ async def pull_file(
     """
     if disk.exists(path):
         return
-    part, offset = path + PART_SUFFIX, pulled_bytes(disk, path)
+    part = path + PART_SUFFIX
+    while True:
+        offset = pulled_bytes(disk, path)
+        await _append_rest(disk, file, part, offset, read, after_chunk)
+        if not discard_if_damaged(disk, file, part):
+            disk.rename(part, path)
+            return
+        # A power cut may have torn the bytes of an earlier attempt. Only a pull from the start can blame the source.
+        if offset == 0:
+            raise ArrivedDamaged(
+                f"{file.directory_path} arrived damaged: its size or checksums differ from the offered ones"
+            )
+
+
+async def _append_rest(
+    disk: Disk, file: DataFile, part: str, offset: int, read: Read, after_chunk: Callable[[], Awaitable[None]] | None
+) -> None:
     target = disk.append(part)
     try:
         while offset < file.size and (chunk := await read(offset)):
@@ -92,11 +108,6 @@ async def pull_file(
         target.sync()
     finally:
         target.close()
-    if discard_if_damaged(disk, file, part):
-        raise ArrivedDamaged(
-            f"{file.directory_path} arrived damaged: its size or checksums differ from the offered ones"
-        )
-    disk.rename(part, path)
 
 
 def discard_if_damaged(disk: Disk, file: DataFile, path: str) -> bool:

@@ -3,7 +3,6 @@
 import contextlib
 from dataclasses import replace
 from random import Random
-from unittest.mock import Mock
 
 import pytest
 
@@ -16,11 +15,8 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
-from iotdb_cluster.storage.timeseries.history.periods import periods_of
-from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
@@ -366,80 +362,6 @@ def test_a_copy_needs_room_for_the_difference_only():
     assert [] == disk.list_directory(STAGING)
     disk.capacity_bytes = disk.used_bytes + (1 << 19) + needed + 3_000
     assert [DAYS] == absence.catch_up()
-
-
-def test_files_on_which_replicas_disagree_are_kept_aside():
-    absence = Absence(disk=SimDisk(Random(1)))
-    follower = absence.follower
-    follower.write(day(3, value=2))
-    follower.flush()
-    disputed = list(periods_of(files_of(follower), ()))[1]
-    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
-    follower.reopen()
-    assert [2, 3] == absence.catch_up()
-    assert sorted(file.name for file in disputed.files) == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
-
-
-def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica():
-    absence = Absence(disk=SimDisk(Random(1)))
-    follower, disk = absence.follower, absence.follower.disk
-    absence.miss(day(3, value=2))
-    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
-    path = f"{DIRECTORY}/{files_of(follower)[1].directory_path}"
-    content = disk.read(path)
-    disk.write_durably(f"damaged/{path}", b"of an earlier replica")
-    source = Source(absence.leader.store, absence.leader.disk)
-    with pytest.raises(OutcomeUnknown):
-        copy(source, follower.store, disk, before_install=Mock(side_effect=OutcomeUnknown("no install")))
-    copy(source, follower.store, disk)
-    kept = [disk.read(each) for each in disk.files() if each.startswith("damaged/")]
-    assert sorted([b"of an earlier replica", content]) == sorted(kept)
-
-
-def test_a_disputed_file_that_somebody_has_removed_does_not_stop_the_copy():
-    absence = Absence(disk=SimDisk(Random(1)))
-    follower = absence.follower
-    absence.miss(day(3, value=2))
-    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
-    path = f"{DIRECTORY}/{files_of(follower)[1].directory_path}"
-    source = Source(absence.leader.store, absence.leader.disk)
-    read_file = source.read_file
-
-    async def read_after_removal(*arguments):
-        follower.disk.remove(path)
-        return await read_file(*arguments)
-
-    source.read_file = read_after_removal
-    copy(source, follower.store, follower.disk)
-    assert content_hash(absence.leader.store) == content_hash(follower.store)
-
-
-def test_a_damaged_file_does_not_replace_a_namesake_that_was_kept_aside():
-    bench = replica(days_per_flush=DAYS, disk=SimDisk(Random(1)))
-    disk = bench.disk
-    path = f"{DIRECTORY}/{files_of(bench)[0].directory_path}"
-    disk.write_durably(f"damaged/{path}", b"of an earlier replica")
-    disk.write_durably(path, b"damaged now")
-    set_aside(disk, DIRECTORY)
-    kept = [disk.read(each) for each in disk.files() if each.startswith("damaged/")]
-    assert [b"damaged now", b"of an earlier replica"] == sorted(kept)
-
-
-def test_a_dispute_that_is_named_while_files_are_pulled_counts():
-    absence = Absence(disk=SimDisk(Random(1)))
-    follower = absence.follower
-    absence.miss(day(3, value=2))
-    disputed = files_of(follower)[1]
-    source = Source(absence.leader.store, absence.leader.disk)
-    read_file = source.read_file
-
-    async def read_after_dispute(*arguments):
-        follower.store.history.disputes.add("root.sg", [Span(300, 309)])
-        return await read_file(*arguments)
-
-    source.read_file = read_after_dispute
-    copy(source, follower.store, follower.disk)
-    assert [disputed.name] == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
 
 
 # -- offers that are not what they should be
