@@ -31,6 +31,7 @@ def test_the_list_of_commands_imports_none_of_them():
     assert set() == modules_after("--help") & unneeded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "module", "unneeded"),
     [

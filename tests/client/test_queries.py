@@ -57,6 +57,7 @@ def test_a_query_gives_typed_rows_page_by_page(session: Session) -> None:
     assert [30, 3 * 2**40, 0.75, "é3"] == [pages[0].times[3], *(pages[0].columns[at].values[3] for at in (2, 3, 5))]
 
 
+@pytest.mark.slow
 def test_plain_rows_need_no_import_of_pandas(session: Session, node: RunningNode) -> None:
     """It takes half a second, which is most of the time of a short script."""
     script = (

@@ -25,6 +25,7 @@ def output_of(module, *arguments):
     return json.loads(done.stdout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("search", "count"), [(import_files, 40), (tablets, 200), (pipes, 300), (blocks, 100)])
 def test_some_mutated_inputs_are_read_or_refused(search, count):
     assert {"read", "refused"} == search.run(count, seed=1).keys()

@@ -10,6 +10,7 @@ def search(model):
     return explore("", starts.State(), model.steps, lambda state: None)
 
 
+@pytest.mark.slow
 def test_only_the_original_is_served_and_no_clone_harms_it():
     result = search(starts.Model())
     assert ({}, True) == (result.violations, result.complete)

@@ -84,6 +84,7 @@ def tampered(random: Random, history: list[Operation]) -> list[Operation]:
     return changed
 
 
+@pytest.mark.slow
 def test_both_checkers_agree_on_thousands_of_histories() -> None:
     random = Random(8)
     verdicts = {True: 0, False: 0}

@@ -52,6 +52,7 @@ def test_sigterm_lets_running_requests_finish(node: RunningNode, database: str) 
         assert 0 == process.wait(TIMEOUT_S)
 
 
+@pytest.mark.slow
 def test_https(node: RunningNode, tmp_path: Path) -> None:
     self_signed = certify("localhost", x509.SubjectAlternativeName([x509.DNSName("localhost")]))
     cert = write_certificates(tmp_path / "cert.pem", self_signed)

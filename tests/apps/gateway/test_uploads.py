@@ -58,6 +58,7 @@ def replace_importer(monkeypatch: pytest.MonkeyPatch, *lines: str) -> None:
     monkeypatch.setattr(import_process, "COMMAND", (sys.executable, "-c", "\n".join(program)))
 
 
+@pytest.mark.slow
 def test_a_file_arrives_in_pieces_and_only_a_whole_one_is_read(http: Http, session: Session, database: str) -> None:
     path, options = reserve(http, len(CSV)), {"prefix": f"root.{database}.tank"}
     assert [200, 200, 409, 409] == [
@@ -85,6 +86,7 @@ def test_an_upload_needs_a_privilege_to_write(http: Http, session: Session, data
     assert 403 == http.post(f"{path}/import", {}, headers=rita).status
 
 
+@pytest.mark.slow
 def test_an_upload_belongs_to_its_user_and_writes_only_where_the_user_may(
     http: Http, session: Session, database: str
 ) -> None:

@@ -252,6 +252,7 @@ def test_rows_that_were_prepared_for_another_type_are_entered_again():
     assert [] == mistyped_rows(found, None)
 
 
+@pytest.mark.slow
 def test_the_cost_of_a_row_grows_no_faster_than_its_measurements():
     def calls(count):
         plan = texts(("root.sg.a", {f"s{number}": "1.5" for number in range(count)}))

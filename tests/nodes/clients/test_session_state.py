@@ -7,6 +7,7 @@ from iotdb_cluster.errors import RowsRefused
 from tests.nodes.rig import new_nodes, running
 
 
+@pytest.mark.slow
 def test_a_session_reads_weakly_at_the_last_node_after_its_own_has_stopped(tmp_path):
     with (
         running(new_nodes(tmp_path, 2)) as (first, last),

@@ -106,6 +106,7 @@ def test_a_decimal_beside_a_float_is_a_float_wherever_it_is_tested(ask, conditio
     assert times == [time for time, holds in ask(f"SELECT {condition} FROM DB.f") if holds]
 
 
+@pytest.mark.slow
 def test_the_deepest_condition_works_on_every_node(trio, new_name):
     database, condition = new_name(), "s > 0"
     for _ in range(99):

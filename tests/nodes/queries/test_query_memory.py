@@ -26,6 +26,7 @@ def small(tmp_path_factory):
         yield session
 
 
+@pytest.mark.slow
 def test_moments_and_expressions_are_aggregated_batch_by_batch(small):
     (row,) = small.query("SELECT stddev(a), var_pop(a), max_by(time, a), avg(a * 2) FROM root.long.d")
     assert (VALUES.std(ddof=1), VALUES.var(), VALUES.argmax(), VALUES.mean() * 2) == pytest.approx(row, rel=1e-12)

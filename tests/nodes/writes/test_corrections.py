@@ -60,6 +60,7 @@ def test_changes_are_counted_and_not_written(root, db, clause, monkeypatch):
     assert [(3, 4.0)] == list(root.query(f"SELECT v FROM {db}.b WHERE time = 3"))
 
 
+@pytest.mark.slow
 def test_changes_of_many_pages_are_counted_at_a_node_without_the_data(trio, new_name):
     database = new_name()
     with Session([trio[0].client_address], dialect="current") as session:

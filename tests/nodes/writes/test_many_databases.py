@@ -75,6 +75,7 @@ def test_a_dropped_database_is_created_again(databases: Any) -> None:
     assert [4, 2, 4, 4] == counts(session, paths)
 
 
+@pytest.mark.slow
 def test_every_node_of_three_takes_rows_for_all_data_groups(trio: Any, new_name: Any) -> None:
     paths = [new_name() for _ in range(8)]
     for time, node in enumerate([*trio, trio[0]]):

@@ -207,6 +207,7 @@ def test_an_intact_sparse_file_passes():
     check(bench)
 
 
+@pytest.mark.slow
 def test_no_flipped_bit_in_the_index_or_the_statistics_passes_with_another_meaning():
     bench = with_statistics()
     (path,) = bench.data_paths

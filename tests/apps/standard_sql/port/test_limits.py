@@ -98,6 +98,7 @@ def test_silent_clients_are_disconnected(node, root):
         assert ["57P05"] == wire.responses()
 
 
+@pytest.mark.slow
 def test_the_process_exits_if_logins_keep_failing_but_not_for_wrong_passwords(node, root, tmp_path):
     def log_in(password):
         with Wire(port.number) as wire:

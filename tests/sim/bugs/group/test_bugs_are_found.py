@@ -9,6 +9,7 @@ QUICK = 100
 """Mistakes with a larger budget are looked for by `python -m tests.sim --bugs`, which `make sim-bugs` runs."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.budget <= QUICK], ids=lambda bug: bug.name)
 def test_a_planted_mistake_is_found(bug: Bug) -> None:
     found = hunt(bug, group_fault)
