@@ -21,6 +21,7 @@ from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFacto
 
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.connections.cluster_secrets import remember_secret
+from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.protocol.payloads.batches import decode_batch
 from iotdb_cluster.protocol.payloads.filters import encode_filter
@@ -267,7 +268,9 @@ def wait_until_settled(nodes: Sequence[RunningNode]) -> None:
             for group in report.groups
         )
 
-    wait_for(are_settled, "each data group is led by its header")
+    # A test that has stalled the shared interpreter has made all leaders fail. Their pauses could last for minutes.
+    with patch.object(LeadingPause, "is_running", lambda pause, now_ms: False):
+        wait_for(are_settled, "each data group is led by its header")
 
 
 @contextmanager
