@@ -10,6 +10,7 @@ from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY
 from tests.storage.timeseries.content_hash import content_hash
@@ -53,6 +54,16 @@ def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica(
         copy(source, follower.store, disk, before_install=Mock(side_effect=OutcomeUnknown("no install")))
     copy(source, follower.store, disk)
     assert {f"damaged/{path}": b"of an earlier replica", f"damaged/2/{path}": content} == kept_aside(disk)
+
+
+def test_other_databases_change_neither_what_is_fetched_nor_what_is_kept_aside():
+    absence, path = dispute()
+    follower = absence.follower
+    follower.write(SetStorageGroupPlan("root.dropped"), SetStorageGroupPlan("root.equal"))
+    follower.flush()
+    absence.miss(SetStorageGroupPlan("root.equal"))
+    assert [2, 3] == absence.catch_up()
+    assert [f"damaged/{path}"] == list(kept_aside(follower.disk))
 
 
 def test_a_disputed_file_that_somebody_has_removed_does_not_stop_the_copy():
