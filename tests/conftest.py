@@ -104,7 +104,7 @@ def usual_signals() -> Iterator[None]:
 
 
 LONG_TIMEOUT_S = 900
-"""When a test that starts processes, or a long one, is taken to hang."""
+"""When a test that starts processes, or a long one, is taken to hang, unless it or its file has a timeout."""
 
 PACKAGE_GROUPS = ("apps", "server", "cluster", "protocol", "storage")
 
@@ -129,7 +129,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     ranks = {name: rank for rank, name in enumerate(LONGEST_FIRST)}
     items.sort(key=lambda item: ranks.get(item.path.name, ranks.get(top_directory(item), len(ranks))))
     for item in items:
-        if item.get_closest_marker("process") or item.get_closest_marker("long"):
+        is_long = item.get_closest_marker("process") or item.get_closest_marker("long")
+        if is_long and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(LONG_TIMEOUT_S))
 
 

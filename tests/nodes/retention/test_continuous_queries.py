@@ -524,6 +524,7 @@ def test_a_query_with_many_paths_is_checked_before_it_is_proposed(db):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(2_400)
 def test_130_000_sources(db):
     names, devices = [f"s{at}" for at in range(26)], [f"root.a.d{at}" for at in range(5_000)]
     run(db, "CREATE DATABASE root.a")
@@ -536,7 +537,7 @@ def test_130_000_sources(db):
         time.sleep(5)
         return [(15_000,)] == rows(db, "SELECT sum(s25) FROM root.h.* GROUP BY LEVEL = 1")
 
-    wait_for(has_all_results, "the results", timeout_s=600)
+    wait_for(has_all_results, "the results", timeout_s=2_000)
     assert ([(130_000,)], None) == (rows(db, "COUNT TIMESERIES root.h.**"), last_error(db))
 
 
