@@ -53,6 +53,9 @@ class TwoReplicas(World):
         self.finish_job()
         self.flush(self.store)
         self.let_other_follow(len(self.log))
+        # It may have had all entries already, but the last ones only in memory.
+        if self.other.covered != self.other.applied:
+            self.flush(self.other)
         assert checksums(self.store) == checksums(self.other)
 
     def copy_to_other(self):
