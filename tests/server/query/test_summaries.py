@@ -18,7 +18,8 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.aged_store import DAY, HEAT, LOAD, OLD_PUMP, PUMPS, SETTINGS, AgedStore
+from tests.server.query import test_scan_clauses
+from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, OLD_PUMP, PUMPS, SETTINGS, AgedStore
 from tests.server.query.test_scan_clauses import answer_of
 from tests.storage.timeseries.timeseries_model import tablet
 
@@ -69,6 +70,15 @@ def widen_load(aged):
     for step in (WidenStep.WATCH, WidenStep.FINISH):
         aged.write(WidenPlan(f"{PUMPS[0]}.load", DataType.DOUBLE, step, "a"))
     return "load", DataType.DOUBLE
+
+
+def test_windows_skip_the_gap_after_a_point_of_a_wrong_clock(aged, monkeypatch):
+    """Its block in memory also has a present point, so it reaches over all the empty windows between them."""
+    aged.write_rows(PUMPS[0], [-(10**8), 1])
+    pages = Mock(wraps=test_scan_clauses.page_of_store)
+    monkeypatch.setattr(test_scan_clauses, "page_of_store", pages)
+    assert len(TIMES) + 1 == total(aged, PartialFunction.COUNT, width=HOUR)
+    assert pages.call_count < 10
 
 
 def test_a_late_point_counts_at_once_and_only_its_summary_is_written_again(aged):

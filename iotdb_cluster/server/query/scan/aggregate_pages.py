@@ -216,7 +216,14 @@ class _PageAggregator:
             return None
         device_count = int(np.append(self._group_starts, len(self._scan.devices))[group_count])
         has_more = last < self._scan.last and reader.first_stored_time(last + 1, self._scan.last) is not None
-        return self._page_of(tables, bins, _Extent(device_count, grid, last + 1 if has_more else None))
+        page = self._page_of(tables, bins, _Extent(device_count, grid, last + 1 if has_more else None))
+        # A point of a wrong clock can lie countless windows before the next row of its block or file. Only the rows
+        # tell where such a gap ends, so a page from the files must skip it.
+        is_in_gap = has_more and not len(page.times) and not self._any_file_ends_in(first, last)
+        return None if is_in_gap else page
+
+    def _any_file_ends_in(self, first: int, last: int) -> bool:
+        return any(file.max_time <= last for file in self._reader.timeline.files.between(first, last))
 
     def _summarized_extent(self, first: int, most_bins: int) -> tuple[int, Grid, int]:
         """The number of groups of a page, its windows, and its last time."""
