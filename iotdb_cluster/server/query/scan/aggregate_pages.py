@@ -172,7 +172,8 @@ class _PageAggregator:
     def _page_of_summaries(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
         """A page that begins with the range, and goes on as long as summaries answer for most times.
 
-        None if they cannot help, or if they lack the digits for an exact sum. A damaged summary is left out.
+        None if they cannot help, if they lack the digits for an exact sum, or if the page would lie within a long gap.
+        A damaged summary is left out.
         """
         if not self._suits_summaries():
             return None
