@@ -81,6 +81,17 @@ def test_windows_skip_the_gap_after_a_point_of_a_wrong_clock(aged, monkeypatch):
     assert pages.call_count < 10
 
 
+def test_windows_skip_the_gap_within_a_file_of_a_wrong_clock(aged, monkeypatch):
+    aged.write_rows(PUMPS[0], [-(10**12), -(10**11)])
+    aged.flush()
+    summarize(aged)
+    assert (-(10**12), -(10**11)) in [(file.min_time, file.max_time) for file in aged.store.data_files()]
+    pages = Mock(wraps=test_scan_clauses.page_of_store)
+    monkeypatch.setattr(test_scan_clauses, "page_of_store", pages)
+    assert len(TIMES) + 2 == total(aged, PartialFunction.COUNT, width=HOUR)
+    assert pages.call_count < 10
+
+
 def test_a_late_point_counts_at_once_and_only_its_summary_is_written_again(aged):
     before = aged.summary_paths
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_005])}, [5]))
