@@ -15,20 +15,14 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
-from iotdb_cluster.cluster.transfer.pull import (
-    PULL_BYTES,
-    ArrivedDamaged,
-    RateLimit,
-    SpaceLimit,
-    pull_file,
-)
+from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.cluster.transfer.staging import StagingArea
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, RequestError
 from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
-from iotdb_cluster.storage.timeseries.parquet.aside import free_aside_path, is_kept_aside
+from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -162,7 +156,7 @@ class StoreCopy:
             await self._pull(source, plan, fetched, space_limit)
         # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
-            await self._keep_aside(file, space_limit)
+            self._keep_aside(file, space_limit)
 
     async def _pull(self, source: Node, plan: CopyPlan, fetched: Sequence[DataFile], space_limit: SpaceLimit) -> None:
         context = self._context
@@ -193,34 +187,22 @@ class StoreCopy:
         return SpaceLimit(disk, disk.free_bytes() - usable_bytes)
 
     def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
-        """The intact files that the copy replaces, although a comparison has found that replicas disagree on them."""
+        """The files that the copy replaces, although a comparison has found that replicas disagree on them."""
         kept = {file.directory_path for file in after.files}
+        remaining_databases = {database.path for database in after.databases}
         disputes = self._store.history.disputes.by_database()
         for database in own.databases:
-            checksums = self._checksums.get(database.path)
-            if checksums is None or database.path not in disputes:
+            if database.path not in remaining_databases or database.path not in disputes:
                 continue
             for period in overlapping(list(periods_of(database.files, ())), disputes[database.path]):
-                replaced = [file for file in period.files if file.directory_path not in kept]
-                yield from (file for file in replaced if file.directory_path not in checksums.damaged)
+                yield from (file for file in period.files if file.directory_path not in kept)
 
-    async def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
+    def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
         """Nobody knows which replica is right, so this one's points must survive the copy."""
-        disk, path = self._context.disk, f"{self._store.history.directory}/{file.directory_path}"
-
-        async def read(offset: int) -> bytes:
-            return disk.read(path, offset, PULL_BYTES)
-
-        if not disk.exists(path) or is_kept_aside(disk, path, file):
-            return
-        aside = free_aside_path(disk, path)
-        if not disk.link(path, aside):
-            try:
-                await pull_file(disk, file, aside, space_limit.applied_to(read))
-            except ArrivedDamaged as damage:
-                self._store.note_damage(file.directory_path, damage.message)
-                raise
-        log.error("disputed_file_kept", group=self._group, path=aside, first=file.min_time, last=file.max_time)
+        path = f"{self._store.history.directory}/{file.directory_path}"
+        aside = keep_aside(self._context.disk, path, space_limit.check)
+        if aside is not None:
+            log.error("disputed_file_kept", group=self._group, path=aside, first=file.min_time, last=file.max_time)
 
     def _note(self, progress: SnapshotReport) -> None:
         self._progress = progress

@@ -58,11 +58,14 @@ class SpaceLimit:
     disk: Disk
     least_free_bytes: int
 
+    def check(self) -> None:
+        free_bytes = self.disk.free_bytes()
+        if free_bytes < self.least_free_bytes:
+            raise DiskNearlyFull(f"a copy has stopped, because only {free_bytes // MIB} MB are free: make room")
+
     def applied_to(self, read: Read) -> Read:
         async def limited(offset: int) -> bytes:
-            free_bytes = self.disk.free_bytes()
-            if free_bytes < self.least_free_bytes:
-                raise DiskNearlyFull(f"a copy has stopped, because only {free_bytes // MIB} MB are free: make room")
+            self.check()
             return await read(offset)
 
         return limited

@@ -1,14 +1,15 @@
 """A file that may be the only copy of its points goes to the directory `damaged`, and replaces nothing there."""
 
+import errno
 from random import Random
 from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.cluster.transfer.pull import PART_SUFFIX, ArrivedDamaged
-from iotdb_cluster.errors import OutcomeUnknown
+from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, StorageFailure
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
+from iotdb_cluster.storage.timeseries.parquet import aside
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.disk import SimDisk
@@ -113,23 +114,95 @@ def test_without_hard_links_a_disputed_file_is_copied_whatever_a_power_cut_has_l
     absence, path = dispute(has_links=False)
     disk = absence.follower.disk
     content = disk.read(path)
-    disk.write_durably(f"damaged/{path}{PART_SUFFIX}", left)
+    disk.write_durably(f"damaged/{path}{aside.UNFINISHED_SUFFIX}", left)
     absence.catch_up()
     assert {f"damaged/{path}": content} == kept_aside(disk)
 
 
-def test_without_hard_links_a_disputed_file_that_has_decayed_stops_only_one_attempt():
+def decay(disk, path):
+    """Flip one bit in the middle of a file, and return its content."""
+    content = bytearray(disk.read(path))
+    content[len(content) // 2] ^= 1
+    disk.put(path, bytes(content))
+    return bytes(content)
+
+
+@pytest.mark.parametrize("has_links", [True, False], ids=["links", "no links"])
+@pytest.mark.parametrize("is_noticed", [True, False], ids=["noticed", "unnoticed"])
+def test_a_disputed_file_that_is_damaged_is_kept_once_as_it_is(has_links, is_noticed):
+    """Its other blocks may still have the only right copy of their points."""
+    absence, path = dispute(has_links=has_links)
+    follower, disk = absence.follower, absence.follower.disk
+    content = decay(disk, path)
+    if is_noticed:
+        follower.store.note_damage(path.removeprefix(f"{DIRECTORY}/"), "a flipped bit")
+    source = Source(absence.leader.store, absence.leader.disk)
+    with pytest.raises(OutcomeUnknown):
+        copy(source, follower.store, disk, before_install=Mock(side_effect=OutcomeUnknown("no install")))
+    copy(source, follower.store, disk)
+    assert {f"damaged/{path}": content} == kept_aside(disk)
+    assert content_hash(absence.leader.store) == content_hash(follower.store)
+
+
+def test_without_hard_links_a_bad_sector_costs_only_its_block(monkeypatch):
+    disk = SimDisk(Random(1))
+    disk.has_links = False
+    disk.write_durably("file", b"1111222233")
+    read = disk.read
+
+    def read_around_bad_sector(path, offset=0, length=None):
+        if (path, offset) == ("file", 4):
+            raise StorageFailure("read", path) from OSError(errno.EIO, "Input/output error")
+        return read(path, offset, length)
+
+    monkeypatch.setattr(disk, "read", read_around_bad_sector)
+    monkeypatch.setattr(aside, "CHECK_BLOCK_BYTES", 4)
+    assert "damaged/file" == aside.keep_aside(disk, "file", check_room=Mock())
+    assert {"damaged/file": b"1111\0\0\0\x0033"} == kept_aside(disk)
+
+
+def test_a_namesake_of_the_same_size_does_not_pass_for_the_file():
+    disk = SimDisk(Random(1))
+    disk.write_durably("file", b"of today")
+    disk.write_durably("damaged/file", b"an older")
+    aside.keep_aside(disk, "file", check_room=Mock())
+    assert {"damaged/file": b"an older", "damaged/2/file": b"of today"} == kept_aside(disk)
+
+
+def test_without_hard_links_a_full_disk_stops_the_copy_before_it_replaces_a_disputed_file():
     absence, path = dispute(has_links=False)
     follower, disk = absence.follower, absence.follower.disk
-    source = Source(absence.leader.store, absence.leader.disk)
-    read_file = source.read_file
+    content = disk.read(path)
+    append = disk.append
 
-    async def read_after_decay(*arguments):
-        disk.put(path, bytes(disk.size(path)))
-        return await read_file(*arguments)
+    def fill_disk_at_the_aside(target, **options):
+        if target.startswith("damaged/"):
+            disk.free_bytes = lambda: 0
+        return append(target, **options)
 
-    source.read_file = read_after_decay
-    with pytest.raises(ArrivedDamaged):
-        copy(source, follower.store, disk)
-    assert path == follower.store.damage.path
-    assert [2, 3] == absence.catch_up()
+    disk.append = fill_disk_at_the_aside
+    with pytest.raises(DiskNearlyFull):
+        copy(Source(absence.leader.store, absence.leader.disk), follower.store, disk)
+    assert content == disk.read(path)
+
+
+def test_without_hard_links_the_copy_of_a_file_survives_a_power_cut():
+    disk = SimDisk(Random(1))
+    disk.has_links = False
+    disk.write_durably("file", bytes(range(256)) * 40)
+    aside.keep_aside(disk, "file", check_room=Mock())
+    disk.crash()
+    assert disk.read("file") == disk.read("damaged/file")
+
+
+def test_without_hard_links_a_copy_that_was_misread_does_not_count():
+    disk = SimDisk(Random(1))
+    disk.has_links = False
+    disk.write_durably("file", b"right")
+    read = disk.read
+    wrong = [b"wrong"]
+    disk.read = lambda *arguments: wrong.pop() if wrong else read(*arguments)
+    with pytest.raises(FileDamaged, match="check the disk and the memory"):
+        aside.keep_aside(disk, "file", check_room=Mock())
+    aside.keep_aside(disk, "file", check_room=Mock())
+    assert {"damaged/file": b"right"} == kept_aside(disk)
