@@ -83,3 +83,41 @@ def test_the_log_takes_no_install_while_its_files_are_given_up():
 
     assert [Busy] == [type(refusal) for refusal in refusals]
     assert member.moves.lacks_files(request) is None, "files that it has pulled again count"
+
+
+def test_only_the_files_of_the_ended_move_are_deleted():
+    replica = Replica(COMMIT_INDEX)
+    replica.member.store.staged_moves.return_value = [1, 2]
+    replica.deletions_after(FORGOTTEN.plan(SOURCE, TARGET, [2]))
+    replica.member.end_move.assert_called_once_with(1)
+
+
+def test_files_that_were_pulled_after_the_start_are_deleted_too():
+    replica = Replica(COMMIT_INDEX)
+    replica.member.store.staged_moves.return_value = []
+    assert 0 == replica.deletions_after(MoveBook())
+    replica.member.store.staged_moves.return_value = [1]
+    replica.leftovers.note_pull(replica.member, 1)
+    assert 1 == replica.deletions_after(FORGOTTEN)
+
+
+def test_a_replica_without_room_gives_up_no_file_that_its_store_uses():
+    replica = Replica(COMMIT_INDEX - 1)
+    replica.member.lacks_room_for_copy = True
+    store = replica.member.store
+    store.snapshot.return_value.manifest.files = [Mock(directory_path="root.a/installed.parquet")]
+    replica.deletions_after(DISCARDED)
+    replica.deletions_after(DISCARDED)
+    store.staging.assert_called_once_with(1)
+    store.staging.return_value.remove.assert_called_once_with(frozenset({"root.a/installed.parquet"}))
+    store.release.assert_called_once_with(store.snapshot.return_value)
+
+
+def test_a_replica_without_room_keeps_the_files_of_an_install_until_it_has_caught_up():
+    replica = Replica(COMMIT_INDEX - 1)
+    replica.member.lacks_room_for_copy = True
+    replica.member.moves.begin_giving_up.return_value = False
+    assert 0 == replica.deletions_after(DISCARDED)
+    replica.member.applied = EntryId(1, COMMIT_INDEX)
+    assert 1 == replica.deletions_after(DISCARDED)
+    replica.member.store.staging.assert_not_called()

@@ -738,3 +738,18 @@ def test_many_deletions_between_inserts_ask_for_a_flush(bench: Any) -> None:
     bench.flush()
     bench.write(*(ExpirePlan("root.sg", time) for time in range(300)))
     assert not bench.store.wants_flush(), "expired points of many databases would be flushed every minute"
+
+
+def test_the_store_knows_the_present_files_of_all_databases_by_their_paths(bench: Any) -> None:
+    """The end of a move deletes the staged files that the store does not know in this way."""
+    databases = ("root.a", "root.b", "root.c")
+    for database in databases:
+        bench.write(SetStorageGroupPlan(database), create(f"{database}.d.v", I))
+        bench.write(tablet(f"{database}.d", {"v": (I, [1])}, [5]))
+    bench.flush()
+    files = list(bench.store.data_files())
+    assert files == [bench.store.data_file(file.directory_path) for file in files]
+
+    bench.write(DeleteStorageGroupPlan("root.b"))
+    bench.flush()
+    assert ["root.a", "root.c"] == sorted(file.database for file in files if bench.store.data_file(file.directory_path))
