@@ -125,6 +125,25 @@ def test_only_the_periods_after_the_last_common_mark_are_listed(listed, plans, d
     assert days == listed
 
 
+@pytest.mark.parametrize("deleted_at", [3, 4, 5])
+def test_the_points_and_deletions_on_both_sides_of_a_mark_count(listed, deleted_at):
+    """Each file has one timestamp, and the next file the next one."""
+    source, target = replica(days_per_flush=1, days=0), MoveTarget()
+
+    def flush_rows_at(time):
+        source.write(block("root.sg", [(device, time, {("s", DataType.INT32): 1}) for device in DEVICES]))
+        source.flush()
+
+    for time in range(6):
+        flush_rows_at(time)
+    source.write(DeletePlan(deleted_at, DEVICES[1], deleted_at))
+    source.flush()
+    target.copy(MoveSourceNode(source))
+    flush_rows_at(6)
+    target.copy(MoveSourceNode(source), fenced=True)
+    assert content_hash(source.store) == content_hash(target.install())
+
+
 def test_a_mark_within_a_file_of_another_member_is_not_used(listed):
     """The kept file of days 4 and 5 would stay beside the source's files of day 5."""
     move = Move()

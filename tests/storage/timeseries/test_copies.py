@@ -128,6 +128,30 @@ def test_a_missed_deletion_spares_the_points_that_were_written_again():
     assert [0, 1] == absence.catch_up()
 
 
+def test_a_missed_deletion_spares_kept_files_whose_points_were_written_again_with_the_same_values():
+    """The follower's file of days 2 and 3 is right without the deletion, and its neighbours only with it."""
+    absence = Absence()
+    absence.miss(DeletePlan(10_000, DEVICES[1]), day(2), day(3))
+    assert [] == absence.catch_up()
+
+
+def test_each_database_gets_its_new_files_and_its_deletions():
+    absence = Absence()
+    databases = ["root.a", "root.b", "root.c"]
+
+    def rows(database, times):
+        return block(database, [(f"{database}.d", time, {("s", DataType.INT32): 1}) for time in times])
+
+    for bench in (absence.leader, absence.follower):
+        for database in databases:
+            bench.write(SetStorageGroupPlan(database), create(f"{database}.d.s", DataType.INT32))
+            bench.write(rows(database, range(10)))
+        bench.flush()
+    absence.miss(*(DeletePlan(4, f"{database}.d") for database in databases))
+    absence.miss(*(rows(database, [100]) for database in databases))
+    assert [1] == absence.catch_up()
+
+
 def test_the_deletions_of_the_follower_stay_with_its_files():
     absence = Absence()
     for bench in (absence.leader, absence.follower):
