@@ -290,7 +290,9 @@ def backup_count(machine):
 def revisions_in(machine, unit):
     """The revision of the package from which each process of a unit runs."""
     processes = machine.attempt(f"systemctl status --full --lines 0 {unit}").stdout.partition("CGroup:")[2]
-    return re.findall(r"/release-[\d.]+-(\d+)\+", processes)
+    # The line of a child process names its release twice: for Python, and for the launcher.
+    by_process = [set(re.findall(r"/release-[\d.]+-(\d+)\+", line)) for line in processes.splitlines()]
+    return [revision for revisions in by_process for revision in sorted(revisions)]
 
 
 def events_of(machine):
