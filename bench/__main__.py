@@ -17,9 +17,8 @@ from bench.workloads import WORKLOADS
 
 IOTDB_ADVICE = """\
 beside Apache IoTDB:
-  Run a workload twice, and use the second run: IoTDB needs a minute to warm up.
-  Restart IoTDB with empty data before the next workload. With the databases of
-  many runs, it cannot allocate a region for a new one."""
+  Start IoTDB with empty data, and discard a first run of writes: it needs a minute
+  to warm up. Restart it with empty data before each run of queries."""
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

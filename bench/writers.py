@@ -51,9 +51,9 @@ class _Thrift:
             login = STRUCTS["TSOpenSessionReq"].make(client_protocol=0, **account)
         self.session = self._decode("openSession", self._exchange(self.encode("openSession", login))).sessionId
 
-    def encode(self, method: str, request: Any) -> bytes:
+    def encode(self, method: str, *arguments: Any) -> bytes:
         # The sequence number never changes, so that a successful response has the bytes of the one before.
-        return self._codec.encode_call(self._service, method, (request,), seqid=1)
+        return self._codec.encode_call(self._service, method, arguments, seqid=1)
 
     def write(self, method: str, message: bytes) -> None:
         response = self._exchange(message)
@@ -72,6 +72,12 @@ class _Thrift:
     def _exchange(self, message: bytes) -> bytes:
         self._socket.sendall(_sized(message))
         return self._responses.read(int.from_bytes(self._responses.read(4)))
+
+
+def delete_databases(port: int, databases: Sequence[str]) -> None:
+    client = _Thrift(port, is_current=True)
+    paths = [f"root.{database}" for database in databases]
+    client.write("deleteStorageGroups", client.encode("deleteStorageGroups", client.session, paths))
 
 
 def _sized(data: bytes) -> bytes:

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 import psycopg
 
 from bench.systems.system import Protocol, System, process_cpu_s, wait_for
-from bench.writers import LOOPBACK
+from bench.writers import LOOPBACK, delete_databases
 
 QUESTDB = "9.3.4"
 
@@ -35,6 +35,10 @@ class IoTDb(System):
 
     def stop(self) -> None:
         """Whoever started it stops it."""
+
+    def delete(self, databases: Sequence[str]) -> None:
+        """Each database keeps memory. With those of several runs, IoTDB could not allocate a region for a new one."""
+        delete_databases(self._port, databases)
 
 
 class _Server(System):

@@ -15,6 +15,7 @@ from bench import writers
 from bench.load import Burst, Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
+from bench.systems.servers import IoTDb
 from bench.systems.system import Protocol, System
 
 ROUNDS = 3
@@ -95,7 +96,7 @@ def _rates(
     for cluster in run.clusters:
         # It must not still merge the files of the case before.
         cluster.restart(empty=True, with_gateways=Protocol.LINES in by_protocol)
-    # An Apache IoTDB may still have the databases of an earlier run.
+    # An Apache IoTDB may still have the databases of a run that was cut off.
     databases = [f"w{time.time_ns()}_{number}" for number in range(clients)]
     with ExitStack() as running:
         loads: dict[System, Load] = {}
@@ -117,6 +118,9 @@ def _rates(
         run.add(f"{case}, CPU ms a request", cluster, cpu_ms)
         # Each client has sent one request when it connected.
         check_points(cluster, size.points * (clients + len(first[cluster].ended_at_s) + requests))
+    for system in loads:
+        if isinstance(system, IoTDb):
+            system.delete(databases)
 
 
 def flushed_cpu_s(cluster: Cluster) -> float:
