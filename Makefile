@@ -228,7 +228,7 @@ test-searches: $(VENV)/.has-test
 test-shuffled: $(VENV)/.has-test
 	$(PYTEST) -m "not process and not long" --hypothesis-profile=search $(SEEDED) $(PARALLEL)
 
-BENCH := $(BIN)/python -m bench --page --runs 2
+BENCH := $(BIN)/python -m bench --page --runs 3
 
 bench: $(VENV)/.has-test
 	$(BENCH) failover overload
@@ -240,6 +240,7 @@ bench-queries: $(VENV)/.has-test
 bench-history: $(VENV)/.has-test
 	$(BENCH) walk dense series databases late
 	$(BENCH) history --beside duckdb
+	$(BENCH) fifth_year
 
 bench-moves: $(VENV)/.has-test
 	$(BENCH) moves spread --nodes 3

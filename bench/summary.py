@@ -73,6 +73,14 @@ HEADLINES = (
         conditions="100 devices of 10 series, a row a minute, first run",
     ),
     Headline(
+        link="[Daily means of a year, in a plant's fifth year](#a-plants-fifth-year)",
+        workload="fifth_year",
+        case="plant A, 1826 days, daily means of up to a year, first run, CPU ms",
+        system="1 node",
+        unit="ms of CPU time",
+        conditions="one of 5,000 series with a row a second, first run; the store was built by copying files",
+    ),
+    Headline(
         link="[Everyday queries, standard SQL](#standard-sql)",
         workload="everyday",
         case="time against QuestDB, geometric mean",

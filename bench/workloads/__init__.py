@@ -81,6 +81,7 @@ WORKLOADS = {
     "wide": Workload(wide.wide),
     "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
+    "fifth_year": Workload(age.fifth_year),
     "age": Workload(age.age),
     "joined": Workload(age.joined),
     "loaded": Workload(age.loaded, beside=()),

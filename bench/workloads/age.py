@@ -51,17 +51,27 @@ class _Figures:
             self.run.add(f"{store} against {self.base.name}, {case}", self.cluster, ratio)
 
 
+def fifth_year(run: Run) -> None:
+    """Starts, queries and flushes of a plant with 36 days and with five years. It needs 25 GB of disk."""
+    _compare_ages(run, A)
+
+
 def age(run: Run) -> None:
-    """Starts, queries and flushes of three plants with 36 days and with five years. It needs 25 GB of disk."""
+    """The figures of `fifth_year` for each of three plants. Each needs up to 25 GB of disk."""
+    for plant in (A, B, C):
+        if run.only in f"plant {plant.name}":
+            _compare_ages(run, plant)
+
+
+def _compare_ages(run: Run, plant: Plant) -> None:
     young_days, old_days = run.scaled(YOUNG_DAYS), run.scaled(OLD_DAYS, least=2)
-    for plant in (plant for plant in (A, B, C) if run.only in f"plant {plant.name}"):
-        with _built(run, plant, old_days) as history:
-            for cluster in run.clusters:
-                if plant is B and isinstance(cluster, EarlierRelease):
-                    continue  # It would divide the joined partitions again.
-                young = _Figures(run, cluster, plant.name, f"{young_days} days")
-                _measure_built(young, history, young_days)
-                _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), history, old_days)
+    with _built(run, plant, old_days) as history:
+        for cluster in run.clusters:
+            if plant is B and isinstance(cluster, EarlierRelease):
+                continue  # It would divide the joined partitions again.
+            young = _Figures(run, cluster, plant.name, f"{young_days} days")
+            _measure_built(young, history, young_days)
+            _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), history, old_days)
 
 
 def joined(run: Run) -> None:
