@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
+from tests.sim.bugs.cluster.bugs import SNAPSHOT_BUG
 from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import SpreadScene
 from tests.storage.timeseries.content_hash import indexed_files
@@ -57,3 +58,5 @@ def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restar
 
 def test_a_snapshot_carries_the_deletions_that_its_files_do_not_reflect():
     assert fault_of_snapshot_deletions(0) is None
+    with SNAPSHOT_BUG.planted():
+        assert fault_of_snapshot_deletions(0) is not None

@@ -27,7 +27,6 @@ from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
-from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
 from iotdb_cluster.storage.timeseries.store import GroupStore
@@ -283,12 +282,12 @@ def flush_forgets_the_deletions(original: Any) -> Any:
 
 def _snapshot_forgets_the_deletions() -> Bug:
     """A follower that is brought up by a snapshot shows what was deleted."""
-    original = StoreSnapshot.encode
+    original = StoreJobs.begin_install
 
-    def encode(self: StoreSnapshot) -> bytes:
-        return original(replace(self, manifest=replace(self.manifest, deletions=())))
+    def begin_install(self: StoreJobs, received: Any, staged: Any) -> Any:
+        return original(self, replace(received, deletions=()), staged)
 
-    return Bug("snapshot_forgets_the_deletions", StoreSnapshot, "encode", encode, budget=1)
+    return Bug("snapshot_forgets_the_deletions", StoreJobs, "begin_install", begin_install, budget=1)
 
 
 SNAPSHOT_BUG = _snapshot_forgets_the_deletions()
