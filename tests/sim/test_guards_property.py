@@ -3,6 +3,7 @@
 No point and no result goes unless a statement or a TTL has named it, or its loss is listed.
 """
 
+from functools import partial
 from random import Random
 
 import pytest
@@ -25,6 +26,7 @@ STEPS = 25
 HISTORY_MS = 300_000
 DEVICES = ["pump", "pump.motor", "press", "fan"]
 PATTERNS = ["pump.*", "pump.**", "p*.s", "*.s", "**.motor.s", "fan.s"]
+DELETE_SEEDS = range(12)
 GONE = "went without a reason"
 
 
@@ -57,7 +59,7 @@ class Story:
         self.edge.sql(FINE)
         self.send()
 
-    def play(self):
+    def any_steps(self):
         steps = {
             self.write: 8,
             self.delete: 3,
@@ -70,6 +72,14 @@ class Story:
             steps |= {self.lose_file: 1.5, self.merge: 1}
         else:
             steps[self.delete_at_lagging_node] = 2
+        return steps
+
+    def steps_of_deletes(self):
+        """Among all steps, it is rare that a DELETE meets the earlier points of a series that was created again."""
+        return {self.write: 8, self.delete: 5, self.drop_series: 3, self.send: 5}
+
+    def play(self, steps):
+        """`steps` has the weight of each step."""
         for step in self.random.choices(list(steps), list(steps.values()), k=STEPS):
             step()
             self.edge.run_ms(self.random.choice([0, 0, 1_500, 6_000]))
@@ -211,11 +221,11 @@ def matches(pattern, series):
     return Pattern.of_statement(f"{RAW}.{pattern}").matches(f"{RAW}.{series}")
 
 
-def right_results(seeds, nodes=1):
+def right_results(seeds, nodes=1, steps=Story.any_steps):
     right = 0
     for seed in seeds:
         story = Story(seed, nodes)
-        story.play()
+        story.play(steps(story))
         right += story.check()
     return right
 
@@ -231,11 +241,29 @@ def test_the_same_holds_for_three_nodes_with_weak_reads(first):
     assert right_results([first, first + 1], nodes=3) > 0
 
 
-BUGS = [
-    lambda patch: patch.setattr(IncompleteRecord, "spans_of", lambda self, series: []),
-    lambda patch: patch.setattr(RefusedResults, "record", lambda self: None),
-    lambda patch: patch.setattr(Copier, "_named_by", lambda self, deletes, surplus, outcome: surplus),
-]
+@pytest.mark.long
+def test_the_same_holds_for_many_deletes_of_series_that_are_created_again():
+    assert right_results(DELETE_SEEDS, steps=Story.steps_of_deletes) > 0
+
+
+def forget_incomplete_ranges(patch):
+    patch.setattr(IncompleteRecord, "spans_of", lambda self, series: [])
+
+
+def forget_refused_results(patch):
+    patch.setattr(RefusedResults, "record", lambda self: None)
+
+
+def remove_any_surplus(patch):
+    patch.setattr(Copier, "_named_by", lambda self, deletes, surplus, outcome: surplus)
+
+
+BUGS = {
+    forget_incomplete_ranges: partial(right_results, range(40)),
+    forget_refused_results: partial(right_results, range(40)),
+    remove_any_surplus: partial(right_results, DELETE_SEEDS, steps=Story.steps_of_deletes),
+}
+"""Each planted bug, with the stories that must find it."""
 
 
 @pytest.mark.parametrize("plant_bug", BUGS)
@@ -248,4 +276,4 @@ def test_a_planted_bug_still_applies(plant_bug):
 def test_a_planted_bug_is_found(plant_bug, monkeypatch):
     plant_bug(monkeypatch)
     with pytest.raises(AssertionError, match=GONE):
-        right_results(range(40))
+        BUGS[plant_bug]()
