@@ -27,7 +27,7 @@ COMMITS = {
     6: "7891751a",
     7: "fe75ddab",
     8: "bdb013a9",
-    9: "63dadede",
+    9: "08377f7f",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
