@@ -319,6 +319,12 @@ class FileDamaged(RequestError):
     code = StatusCode.STORAGE_ENGINE_ERROR
 
 
+class JobFailed(RequestError):
+    """A background job would have lost or changed points. It has kept its inputs, and had no effect."""
+
+    code = StatusCode.STORAGE_ENGINE_ERROR
+
+
 class UnknownGroup(RequestError):
     """This node is in no group with that header."""
 

@@ -38,6 +38,9 @@ Those of format 7 were written by 20ea58a2, those of format 8 by 43754b0d, and t
 RELEASE_0_3_0 = "1738ebf3"
 """The first release of format 4. It wrote the fixtures of that format."""
 
+RELEASE_0_8_0 = "1d4c710f"
+"""The first release of format 9. Its merges could write broken files."""
+
 FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
 
 

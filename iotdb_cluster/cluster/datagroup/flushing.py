@@ -90,8 +90,10 @@ class Flusher:
         return bool(self._member.installs) or self._member.store.history.is_copying
 
     def _update_store(self) -> None:
-        """Tell the store the format and the planned moves, which decide how it writes its files."""
+        """Tell the store the format and the planned moves, which decide how it writes its files, and the time."""
         member, store = self._member, self._member.store
+        if store.failed_jobs and store.failed_jobs.advance(member.context.clock.now_ms()):
+            self._compactions.reopen(*Search)
         if store.use_format(member.cluster_format):
             self._compactions.reopen(Search.ALL_WORK)
         has_new_splits = store.use_splits(self._splits(member.group))

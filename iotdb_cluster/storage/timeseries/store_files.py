@@ -14,6 +14,7 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import (
 )
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, read_page, verify_root
 from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
+from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJobs
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import (
@@ -91,6 +92,10 @@ class StoreFiles(StoreReads):
         """The damage of a file that the store needs, if one was found since the start."""
         found = self._place.health.damaged
         return next((damage for path, damage in list(found.items()) if path in self._files), None)
+
+    @property
+    def failed_jobs(self) -> FailedJobs:
+        return self._place.health.failed_jobs
 
     def note_damage(self, path: str, why: str) -> None:
         """A file turned out to be damaged while another node read it."""
@@ -212,6 +217,7 @@ class StoreFiles(StoreReads):
         gone = [file for file in unmatched if file not in catalog.file_sets.get(file.database, NO_FILES)]
         for file in gone:
             self._files.pop(file.directory_path, None)
+        self.failed_jobs.forget(file.directory_path for file in gone)
         retired: list[Retired] = [*gone, *(old.other_paths - catalog.other_paths)]
         with self._state.lock:
             self._catalog = catalog

@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from math import inf
 
+import structlog
+
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
@@ -33,6 +35,8 @@ from iotdb_cluster.types.disk import Disk, WaitingSpace
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
+
+log = structlog.get_logger()
 
 _DELETES_IN_MEMORY = 256
 """The store asks for a flush after this many deletes."""
@@ -227,7 +231,8 @@ class StoreJobs(StoreFiles):
         least_versions: dict[str, float] = {}
         for file in filter(None, map(self._files.get, list(self._place.health.damaged))):
             least_versions[file.database] = max(file.version + 1, least_versions.get(file.database, -inf))
-        return [Usable(database, least_versions.get(database.path, -inf)) for database in databases]
+        paused = self.failed_jobs.paused
+        return [Usable(database, least_versions.get(database.path, -inf), paused) for database in databases]
 
     def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]
@@ -264,6 +269,11 @@ class StoreJobs(StoreFiles):
         return job
 
     def _finish_compaction(self, task: CompactionTask, owner: Database) -> None:
+        if task.failure is not None:
+            inputs = [file.directory_path for file in task.choice.files]
+            failed = self.failed_jobs.note(inputs, task.failure.message)
+            log.error("compaction_failed", directory=self._place.directory, files=inputs, reason=failed.reason)
+            return
         if task.catalog is None:
             is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)

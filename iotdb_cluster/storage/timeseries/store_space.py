@@ -76,7 +76,7 @@ class StoreSpace:
             if page.greatest_deleted_share >= reclaim.least_share
             if page.least_left_bytes <= reclaim.most_bytes and page not in held_pages
             for file in page.files
-            if file.version >= usable.least_version and not _is_held(file, pinned)
+            if usable.allows(file) and not _is_held(file, pinned)
         )
         choice = self.reclaimer.choose(candidates, reclaim)
         if choice is not None:
@@ -108,7 +108,7 @@ class StoreSpace:
                 yield WaitingSpace(Wait.TURN)
             pages = [page for page in usable.database.files.pages if page.greatest_deleted_share]
             for file in (file for page in pages for file in page.files if file.deleted_bytes):
-                if file.version < usable.least_version:
+                if not usable.allows(file):
                     yield WaitingSpace(Wait.DAMAGE, file.deleted_bytes)
                 elif _is_held(file, pinned):
                     yield WaitingSpace(Wait.READERS, file.deleted_bytes)

@@ -185,6 +185,15 @@ class StartFileReport:
 
 
 @dataclass(frozen=True, slots=True)
+class FailedJobReport:
+    """The job of a replica that has failed most often. Its reason names series, so only the log has that."""
+
+    header: NodeId
+    attempts: int
+    retry_in_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class ProcessReport:
     """A process beside the node that keeps failing."""
 
@@ -468,6 +477,7 @@ class Report:
     """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
+    failed_compactions: tuple[FailedJobReport, ...] = ()
 
     @property
     def meta(self) -> GroupReport | None:

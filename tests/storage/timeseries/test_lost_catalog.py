@@ -227,6 +227,6 @@ def meaning_of(bench, file=None):
     opened = OpenedFiles(bench.disk, DIRECTORY, 0, FileHealth())
     reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
     if index.statistics_rows is not None:
-        sums = [reader.statistics(np.arange(1), name, ("sum",)).partials["sum"].tolist() for name in index.columns]
+        sums = [reader.statistics(np.arange(1), key, ("sum",)).partials["sum"].tolist() for key in index.keys]
         assert [[pytest.approx(43.5)], [428]] == sums
     return index.parts.min_time[:].tolist(), index.parts.max_time[:].tolist(), index.fills

@@ -3,11 +3,17 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.timeseries.jobs.file_rows import first_visible_series
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, spans_left
+from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import shares_of_file
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in
 from iotdb_cluster.storage.timeseries.schema.file import frozen_schema, write_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.buckets import bucket_of
@@ -26,13 +32,15 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
     unless the series was widened. If `tree` does not say that, two types of which one is wider count as a widening.
     """
     known_deletions = DeletionList(manifest.deletions)
+    opened = OpenedFiles(disk, directory, 0, FileHealth())
     of_other_types: dict[str, Deletion] = {}
     added: set[str] = set()
     for database in manifest.databases:
         if database.path not in tree.databases:
             tree.add_database(database.path)
         for file in reversed(database.files):
-            for device, name, data_type in _series_in(load_index(disk, directory, file)):
+            index = load_index(disk, directory, file)
+            for device, name, data_type in _series_in(index):
                 path = series_path(device, name)
                 series = tree.measurement(device, name)
                 if series is not None and data_type in (
@@ -40,7 +48,7 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
                     *former_types(series.data_type, series.props),
                 ):
                     continue
-                if not spans_left(known_deletions.for_series(path), file.clean):
+                if _is_hidden(opened, (file, index), known_deletions, device, (name, data_type)):
                     continue
                 if series is None:
                     tree.add_series(database.path, device, (CURRENT_WRITES.new_series(name, data_type),))
@@ -57,6 +65,17 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
         next_file=manifest.next_file + 1,
         next_created=tree.next_created,
     )
+
+
+def _is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, device: str, key: ColumnKey) -> bool:
+    """True if deletions hide all points that a device has in a column. Such points say nothing about its series."""
+    file, _ = source
+    hiding = hiding_in(file, deletions.for_series(series_path(device, key[0])))
+    if not hiding:
+        return False
+    if not spans_left(hiding, file.clean, file.min_time, file.max_time):
+        return True
+    return first_visible_series(opened, source, hiding, frozenset({device}), frozenset({key})) is None
 
 
 def _with_both_types(series: Measurement, older: DataType) -> Measurement | None:

@@ -85,6 +85,7 @@ CHECKS = (
     Check("node_cloned", Severity.WARNING, address_checks.cloned),
     Check("name_lookup_failing", Severity.WARNING, address_checks.lookup_failing),
     Check("process_failing", Severity.WARNING, node_checks.process_failing),
+    Check("compaction_failing", Severity.WARNING, file_checks.compaction_failing),
     Check("file_rewritten", Severity.WARNING, file_checks.rewritten),
     Check("node_overloaded", Severity.WARNING, node_checks.overloaded),
     Check("disk_slow", Severity.WARNING, disk_checks.slow),

@@ -1,4 +1,4 @@
-"""Files that are damaged, or were."""
+"""Files that are damaged, or were, and jobs that could not write theirs."""
 
 from collections.abc import Iterator
 
@@ -6,7 +6,7 @@ from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.damage import set_aside_advice
-from iotdb_cluster.types.status.report import Report, group_name
+from iotdb_cluster.types.status.report import FailedJobReport, Report, group_name
 
 
 def damaged(survey: Survey) -> Iterator[Finding]:
@@ -44,3 +44,20 @@ def rewritten(survey: Survey) -> Iterator[Finding]:
                 f"{duration_text(min(ages_ms.values()) / 1000)} ago. Nothing is lost. "
                 "Make a backup, and check its disk.",
             )
+
+
+def compaction_failing(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        for job in report.failed_compactions:
+            yield about_node(
+                report.node,
+                f"has given up a compaction in {group_name(job.header)}, because it would have lost or changed points. "
+                f"The old files stay, so nothing is lost. {_retry_text(job, 'compaction_failed')}",
+            )
+
+
+def _retry_text(job: FailedJobReport, event: str) -> str:
+    return (
+        f"Attempt {job.attempts + 1} is due in {duration_text(job.retry_in_ms / 1000)}. The event {event} in its log "
+        "has the cause. If only this node fails, check its memory and disk. Otherwise, report that event as a bug."
+    )

@@ -86,7 +86,7 @@ def _waiting(space: WaitingSpace) -> str:
                 "for snapshot_timeout_ms after its end, by default ten minutes."
             )
         case Wait.DAMAGE:
-            return f"{points} wait for the repair of a damaged file."
+            return f"{points} wait for the repair of a damaged file, or for a compaction that has failed."
         case Wait.LOG:
             return (
                 "It has no room for the writes that it has missed, so later deletions do not reach it: remove other "

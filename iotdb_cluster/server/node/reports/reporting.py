@@ -44,6 +44,7 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import (
     ClockReport,
     DatabaseReport,
+    FailedJobReport,
     GroupReport,
     LinkReport,
     MoveReport,
@@ -94,6 +95,7 @@ def node_report(
         links=_link_reports(reachability, members, now_ms),
         disk=reachability.disk.report(now_ms),
         series=series_report(groups, context.settings, state.tag_keys),
+        failed_compactions=tuple(_failed_jobs(groups, now_ms)),
     )
     report = _with_peers(report, state, introductions)
     report = _with_replicas(report, state, groups, is_under_repair)
@@ -264,6 +266,14 @@ def _damaged_groups(
     in_use = {NodeId(member.group) for member in groups if member.store.damage is not None}
     repairing = {node.identifier for node in state.nodes if is_under_repair(GroupId(node.identifier))}
     return tuple(sorted(in_use | repairing))
+
+
+def _failed_jobs(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
+    for member in groups:
+        job = max(member.store.failed_jobs.by_input.values(), key=lambda job: job.attempts, default=None)
+        if job is not None:
+            retry_in_ms = job.pause_ms if job.retry_at_ms is None else max(0, job.retry_at_ms - now_ms)
+            yield FailedJobReport(NodeId(member.group), job.attempts, retry_in_ms)
 
 
 def _ages(context: Context, state: MetaState, queries: Sequence[QueryReport]) -> Iterator[Sample]:

@@ -79,7 +79,7 @@ def _fill(
         counts_rows &= not reader.may_share_rows(parts).any()
         for file, own in reader.files(parts):
             index = file.reader.index
-            keys = [ROW, *zip(index.columns, index.types, strict=True)]
+            keys = [ROW, *index.keys]
             own_tables = [tables[key] for key in keys if key in tables]
             PartAggregator(reader, own, len(own_tables), check).fill(own_tables, grid)
     return counts_rows
@@ -91,10 +91,9 @@ def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> S
     seen: set[tuple[tuple[ColumnKey, ...], tuple[str, ...]]] = set()
     for index in indexes:
         check()
-        keys = list(zip(index.columns, index.types, strict=True))
         device_of_part = np.arange(len(index.devices)).repeat(np.diff(index.part_starts[:]))
         for fill, parts in equal_numbers(index.parts.fill[:]):
-            filled = (ROW, *compress(keys, map(Fill.NONE.__ne__, index.fills[fill])))
+            filled = (ROW, *compress(index.keys, map(Fill.NONE.__ne__, index.fills[fill])))
             devices = tuple(map(index.devices.__getitem__, sorted(set(device_of_part[parts].tolist()))))
             if (filled, devices) not in seen:  # Most files of a plant have the same.
                 seen.add((filled, devices))

@@ -174,7 +174,7 @@ def _digest_of(conversions: dict[str, WideKeys]) -> bytes:
 
 
 def _keys_in(files: Sequence[Indexed]) -> set[ColumnKey]:
-    return {(name, data_type) for _, index in files for name, (_, data_type) in index.columns.items()}
+    return {key for _, index in files for key in index.keys}
 
 
 def _all_of(files: Sequence[Indexed]) -> _Selection:

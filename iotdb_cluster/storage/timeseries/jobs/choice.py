@@ -36,6 +36,17 @@ class Usable:
 
     database: Database
     least_version: float = -inf
+    paused: frozenset[str] = frozenset()
+    """The paths of the files whose last job has failed, and may not be repeated yet."""
+
+    def allows(self, file: DataFile) -> bool:
+        """True if a job may take this file alone."""
+        return file.version >= self.least_version and file.directory_path not in self.paused
+
+    def least_version_in(self, partition: Partition) -> float:
+        """No merge may reach across a paused file. The newer files of its partition are still merged."""
+        files = self.database.files.between(*partition.span) if self.paused else ()
+        return max([self.least_version, *[file.version + 1 for file in files if file.directory_path in self.paused]])
 
 
 class _IndexMissing(Exception):
@@ -155,7 +166,9 @@ class Chooser:
         return PartitionState.TIDY if next(work.folds(sweep, inf), None) is None else PartitionState.AWAITS_SWEEP
 
     def _work_in(self, usable: Usable, partition: Partition, settings: StoreSettings) -> PartitionWork:
-        return PartitionWork(usable.database.files, partition, usable.least_version, settings, self._index_of)
+        return PartitionWork(
+            usable.database.files, partition, usable.least_version_in(partition), settings, self._index_of
+        )
 
     def _index_of(self, file: DataFile) -> FileIndex:
         index = self._surveyed.get(file.directory_path) or self._cached_index(file)
@@ -254,9 +267,7 @@ def next_split(
         path = usable.database.path
         if path not in splits:
             continue
-        files = (
-            file for file in mixed_files(usable.database.files, splits[path]) if file.version >= usable.least_version
-        )
+        files = filter(usable.allows, mixed_files(usable.database.files, splits[path]))
         for file in files:
             if file.facts is None:
                 others = (each for each in islice(files, SURVEY_FILES - 1) if each.facts is None)

@@ -1,18 +1,19 @@
 """Compaction: merges or splits files of a database, and drops deleted and replaced points."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 
-from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, first_visible_series, pieces_of
 from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
-from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, Span, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
+    Kind,
     Layout,
     Share,
     fits_one_file,
@@ -30,7 +31,9 @@ from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_file
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed
+from iotdb_cluster.storage.timeseries.schema.file import load_schema
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import series_path
 
 _FOOTERS_BYTES = 64 << 20
@@ -39,7 +42,7 @@ _FOOTERS_BYTES = 64 << 20
 
 @dataclass(slots=True)
 class CompactionTask:
-    """Input and result of a compaction. `base` is the durable catalog. `catalog` is None if the job stopped early."""
+    """Input and result of a compaction. `base` is the durable catalog. `catalog` is None if the job had no effect."""
 
     base: Catalog
     files: FileSet
@@ -49,6 +52,7 @@ class CompactionTask:
     """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
     written: list[DataFile] = field(default_factory=list)
     catalog: Catalog | None = None
+    failure: JobFailed | None = None
 
 
 class _Stopped(Exception):
@@ -59,8 +63,8 @@ class CompactionJob(Job):
     """Rewrites the chosen files, and makes a catalog durable that names the new files instead.
 
     It applies only the deletions of the catalog, so the files still hold the state at `covered`. It calls
-    `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, or finds a
-    damaged file, changes nothing.
+    `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, finds a
+    damaged file, or would lose points, changes nothing.
     """
 
     def __init__(
@@ -99,6 +103,10 @@ class CompactionJob(Job):
         except (_Stopped, FileDamaged):
             self._remove_written()
             return
+        except JobFailed as failure:
+            task.failure = failure
+            self._remove_written()
+            return
         # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
         for file, index in written:
             self._access.keep_index(file, index)
@@ -117,7 +125,7 @@ class CompactionJob(Job):
 
     def _outputs(self) -> Layout:
         inputs = self._inputs
-        keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
+        keys = {key for _, index in inputs for key in index.keys}
         kind_cells = self._place.settings.kind_cells
         shares = [(file, share) for file, index in inputs for share in shares_of_file(index)]
         if classes := self._task.widened.classes_in(keys):
@@ -127,9 +135,9 @@ class CompactionJob(Job):
         used_cells = sum([share.rows * len(share.columns) for _, share in shares])
         if suits_one_file(keys, sum([file.rows for file, _ in inputs]), used_cells, kind_cells):
             return [(tuple(sorted(keys)), None)]
-        if fits_one_file(keys):
+        if fits_one_file(keys) or not self._has_deleted_points():
             return layout_of_shares([share for _, share in shares], kind_cells)
-        return layout_of_shares((left for each in shares for left in self._without_deleted_series(*each)), kind_cells)
+        return layout_of_shares(self._of_present_series(shares), kind_cells)
 
     def _converted(self, share: Share, widened_devices: frozenset[str]) -> Iterator[Share]:
         """Divide a share by the columns that its devices have once their values are in their present types."""
@@ -142,21 +150,48 @@ class CompactionJob(Job):
         for columns, devices in members.items():
             yield Share(columns, devices, share.rows * len(devices) // len(share.devices))
 
-    def _without_deleted_series(self, file: DataFile, share: Share) -> Iterator[Share]:
-        """Leave out the series that are deleted whole. Such a series may exist again with another type."""
-        later = [deletion for deletion in self._root.deletions if deletion.number > file.clean]
-        if not later:
-            yield share
-            return
-        deletions = DeletionList(later)
+    def _has_deleted_points(self) -> bool:
+        choice = self._task.choice
+        deletions = [deletion for deletion in self._root.deletions if concerns(deletion, choice.database)]
+        return any(hiding_in(file, deletions) for file in choice.files)
 
-        def is_left(device: str, key: ColumnKey) -> bool:
-            own = deletions.for_series(series_path(device, key[0]))
-            return not own or bool(spans_left(own, file.clean))
+    def _of_present_series(self, shares: Sequence[tuple[DataFile, Share]]) -> list[Share]:
+        """Leave out the columns of deleted series, which may exist again with another type.
 
-        for device in share.devices:
-            columns = frozenset([key for key in share.columns if is_left(device, key)])
-            yield Share(columns, (device,), share.rows // len(share.devices))
+        Only the schema tells which these are. A deletion does not, because a copy cuts it to the times of some files.
+        """
+        schema = self._schema()
+        present: list[Share] = []
+        left_out: dict[tuple[DataFile, Kind], set[str]] = {}
+        for file, share in shares:
+            for device in share.devices:
+                columns = frozenset([key for key in share.columns if _has_series(schema, device, key)])
+                present.append(Share(columns, (device,), share.rows // len(share.devices)))
+                if columns != share.columns:
+                    left_out.setdefault((file, share.columns - columns), set()).add(device)
+        indexes = dict(self._inputs)
+        for (file, columns), devices in left_out.items():
+            self._check_hidden((file, indexes[file]), frozenset(devices), columns)
+        return present
+
+    def _schema(self) -> SchemaTree:
+        """The schema of the job's catalog. The one in memory may lack series whose deletion is only in the log."""
+        try:
+            return load_schema(self._place.disk, self._place.directory, self._root.schema)
+        except Corruption as damage:
+            self._place.catalog.note_damage(damage)
+            raise JobFailed(f"{damage.path} is damaged, and the next flush writes it again") from damage
+
+    def _check_hidden(self, source: Indexed, devices: frozenset[str], columns: Kind) -> None:
+        """Raise `JobFailed` unless deletions hide all points that these devices have in these columns."""
+        self._check_stop(0)
+        visible = first_visible_series(self._opened_files(), source, self._root.deletions, devices, columns)
+        if visible is not None:
+            device, (name, data_type) = visible
+            raise JobFailed(
+                f"{source[0].directory_path} has {data_type.name} points of {series_path(device, name)} that were "
+                "never deleted, but the schema has no such series"
+            )
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task, settings = self._task, self._place.settings
@@ -170,7 +205,7 @@ class CompactionJob(Job):
             return task.widened.convert(rows if devices is None else select_devices(rows, devices).with_values())
 
         def rows() -> Iterator[DeviceRows]:
-            opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
+            opened = self._opened_files()
             deletions, row_target = self._root.deletions, settings.rows_per_row_group_with(len(signature))
             if are_wide(files, len(signature), settings):
                 merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
@@ -180,6 +215,9 @@ class CompactionJob(Job):
             return regrouped(merged(sources, piece_rows), row_target)
 
         return write_data_file(self._place.disk, replace(plan, before_write=self._check_stop), rows)
+
+    def _opened_files(self) -> OpenedFiles:
+        return OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
 
     def _check_stop(self, next_bytes: int) -> None:
         if self._should_stop(next_bytes):
@@ -191,3 +229,8 @@ class CompactionJob(Job):
         self._task.written.clear()
         begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"
         self._place.disk.remove(begun + TEMPORARY_SUFFIX)
+
+
+def _has_series(schema: SchemaTree, device: str, key: ColumnKey) -> bool:
+    series = schema.measurement(device, key[0])
+    return series is not None and series.data_type is key[1]

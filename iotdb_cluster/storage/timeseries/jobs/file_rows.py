@@ -12,6 +12,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, without_deleted
+from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
@@ -50,6 +51,24 @@ def pieces_of(
 
     for row_group in _row_groups_with(source, span, devices):
         yield Piece(index.first_key_of(row_group), partial(read, row_group))
+
+
+def first_visible_series(
+    opened: OpenedFiles,
+    source: Indexed,
+    deletions: Sequence[Deletion],
+    devices: frozenset[str],
+    columns: frozenset[ColumnKey],
+) -> tuple[str, ColumnKey] | None:
+    """One of these devices and columns with a point that no deletion hides. None if there is none."""
+    file, _ = source
+    select = partial(select_devices, devices=devices)
+    for piece in pieces_of(opened, source, deletions, (file.min_time, file.max_time), select, devices, columns):
+        rows = piece.read().with_values()
+        for key in sorted(columns.intersection(rows.columns)) if len(rows) else ():
+            filled = replace(rows, columns={key: rows.columns[key]}).has_value()
+            return rows.where(filled).devices[0], key
+    return None
 
 
 def _reader_of(opened: OpenedFiles, source: Indexed) -> FileReader:

@@ -9,9 +9,10 @@ import pyarrow as pa
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
-from iotdb_cluster.storage.timeseries.parquet.format import ORIGIN_KEY, read_index
+from iotdb_cluster.storage.timeseries.parquet.format import ORIGIN_KEY
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile
+from iotdb_cluster.storage.timeseries.parquet.reader import index_in
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
@@ -35,7 +36,7 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
         checksums.add(block)
     try:
         parquet = OpenedFile(pa.BufferReader(pa.py_buffer(disk.view(full_path))))
-        index = read_index(parquet.metadata, checksums.size)
+        index = index_in(disk, full_path, checksums.size)
         parquet.scan_contents()
         origin = json.loads(parquet.metadata.metadata[ORIGIN_KEY.encode()])
         # The first releases wrote no version. Their files are older than all others, and in the order of their names.

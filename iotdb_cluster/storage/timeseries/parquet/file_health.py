@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJobs
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,3 +13,4 @@ class FileHealth:
     unchecked: set[str] = field(default_factory=set)
     """Files from before the start whose checksums were not compared since."""
     damaged: dict[str, Corruption] = field(default_factory=dict)
+    failed_jobs: FailedJobs = field(default_factory=FailedJobs)

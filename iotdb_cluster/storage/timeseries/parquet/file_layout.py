@@ -223,12 +223,12 @@ def _shares_of_sparse_block(part: DeviceRows, columns: SparseColumns) -> Iterato
 
 def shares_of_file(index: FileIndex) -> Iterator[Share]:
     """A share for each fill pattern of a file."""
-    keys, fills = list(zip(index.columns, index.types, strict=True)), index.parts.fill[:]
+    fills = index.parts.fill[:]
     device_of = np.repeat(np.arange(len(index.devices)), np.diff(index.part_starts[:]))
     order = np.argsort(fills, kind="stable")
     for parts in np.split(order, np.flatnonzero(np.diff(fills[order])) + 1):
         pattern = index.fills[fills[parts[0]]]
-        columns = frozenset([key for key, fill in zip(keys, pattern, strict=True) if fill != Fill.NONE])
+        columns = frozenset([key for key, fill in zip(index.keys, pattern, strict=True) if fill != Fill.NONE])
         devices = {index.devices[at] for at in device_of[parts].tolist()}
         yield Share(columns, devices, int(index.parts.rows[parts].sum()))
 

@@ -30,7 +30,7 @@ def check_footer(disk: Disk, directory: str, file: DataFile) -> None:
     index = load_index(disk, directory, file)
     opened = OpenedFiles(disk, directory, 0, FileHealth(unchecked={file.directory_path}))
     reader = FileReader(FileAccess(opened, ReadCache(_CACHE_BYTES), ReadCache(0)), file, index)
-    signature = tuple((name, data_type) for name, (_, data_type) in index.columns.items())
+    signature = index.keys
     try:
         if any(earlier >= later for earlier, later in pairwise(index.devices)):
             raise MalformedInput("its devices are not in ascending order")
@@ -62,8 +62,8 @@ def _read_statistics(reader: FileReader, signature: Signature) -> None:
     index = reader.index
     described = np.flatnonzero(reader.has_statistics(index.parts.rows[:]))
     if len(described):
-        for name, _ in signature:
-            reader.statistics(described, name, ())
+        for column in signature:
+            reader.statistics(described, column, ())
     for segment in range(0 if index.hours is None else len(index.hours.segments)):
         for column in signature:
             reader.hour_statistics(segment, column, (), keep=False)

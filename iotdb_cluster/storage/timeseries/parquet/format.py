@@ -17,8 +17,8 @@ import operator
 import re
 import sys
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import lru_cache
 from itertools import accumulate
@@ -146,6 +146,8 @@ class FileIndex:
     """Sorted, in the order of their rows."""
     columns: Mapping[str, tuple[int, DataType]]
     """By measurement: the position of its column in the file, and its type."""
+    keys: Signature
+    """The measurement and type of each column, in their order."""
     types: tuple[DataType, ...]
     """The types of the measurements, in the order of their columns."""
     part_starts: CompactInts
@@ -167,6 +169,11 @@ class FileIndex:
     hours: HourIndex | None = None
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
+    doubled: Mapping[tuple[str, DataType], int] = field(default_factory=dict)
+    """The positions of the columns that `columns` lacks, because a later one has the same measurement.
+
+    Only release 0.8.0 has written any (`doubled_columns.py`). Whoever reads by name alone must use `for_device`.
+    """
 
     @property
     def memory_bytes(self) -> int:
@@ -183,7 +190,7 @@ class FileIndex:
         """The positions among Parquet's columns of those that have the strings of one measurement."""
         if self.is_sparse:
             return []
-        positions = [at for at, data_type in self.columns.values() if data_type is DataType.TEXT]
+        positions = [at for at, data_type in enumerate(self.types, len(FIXED_COLUMNS)) if data_type is DataType.TEXT]
         return [self.leaves[at] for at in positions] if self.form is FileForm.SCALED else positions
 
     def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
@@ -205,7 +212,19 @@ class FileIndex:
     def position_of(self, key: tuple[str, DataType]) -> int | None:
         """The position of the column with the values of series of this measurement and type. None if there is none."""
         position, data_type = self.columns.get(key[0], (0, None))
-        return position if data_type is key[1] else None
+        return position if data_type is key[1] else self.doubled.get(key)
+
+    def for_device(self, device: str) -> "FileIndex":
+        """An index with one column for each measurement: that in which the device has its values."""
+        if not self.doubled:
+            return self
+        fills = {self.fills[part.fill] for part in self.parts_of(device)}
+        filled = {
+            name: (position, data_type)
+            for (name, data_type), position in self.doubled.items()
+            if any(fill[position - len(FIXED_COLUMNS)] != Fill.NONE for fill in fills)
+        }
+        return replace(self, columns={**self.columns, **filled}, doubled={})
 
     def fill_of(self, part: Part, measurement: str) -> str:
         """The `Fill` of a measurement in a part."""
@@ -334,14 +353,18 @@ def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -
     return texts
 
 
-def read_index(metadata: Any, file_bytes: int) -> FileIndex:
+WholeSignature = Callable[[Signature, Sequence[str]], Signature]
+"""Finds all columns of a file by its listed ones and its fill patterns, if the patterns show that it has more."""
+
+
+def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature | None = None) -> FileIndex:
     """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
     try:
         texts = {key.decode(): text for key, text in (metadata.metadata or {}).items()}
         form = _read_form(texts[FORMAT_KEY].decode())
         row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
         signature = tuple((name, DataType(data_type)) for name, data_type in json.loads(texts[COLUMNS_KEY]))
-        index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups), form=form)
+        index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups, whole_signature), form=form)
         if form is FileForm.SCALED:
             index = index.scaled_by(_read_digits(texts[DIGITS_KEY].decode(), index))
         if metadata.num_columns != _leaf_count(index):
@@ -363,12 +386,16 @@ def _read_form(stated: str) -> FileForm:
     return FileForm(version)
 
 
-def _read_parts(text: bytes, signature: Signature, row_groups: Sequence[int]) -> FileIndex:
+def _read_parts(
+    text: bytes, signature: Signature, row_groups: Sequence[int], whole_signature: WholeSignature | None
+) -> FileIndex:
     # The numbers are last. numpy reads them five times as fast as `json`.
     names, _, table = text.rpartition(b', "parts": ')
     placed = json.loads(names + b"}")
     parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
     fills, numbers = tuple(map(str, placed["fills"])), parts[:, 5]
+    if whole_signature is not None and len(signature) < len(fills[0]) <= len(DataType) * len(signature):
+        signature = whole_signature(signature, fills)
     if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
         raise MalformedInput("fill patterns that do not suit the columns or parts")
     row_group, device, rows, first, last, _ = parts.T
@@ -423,7 +450,7 @@ def make_index(
 ) -> FileIndex:
     """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""
     names = _shared_names(devices)
-    columns, types = _shared_columns(signature)
+    shared = _shared_columns(signature)
     row_group, device_of, rows, first, last, fill = parts.T
     begins = np.searchsorted(row_group, np.arange(len(row_groups)))
     ends = np.append(begins[1:], len(parts))
@@ -431,8 +458,10 @@ def make_index(
     first_row -= first_row[begins][row_group]
     return FileIndex(
         devices=names,
-        columns=columns,
-        types=types,
+        columns=shared.columns,
+        keys=shared.keys,
+        types=shared.types,
+        doubled=shared.doubled,
         part_starts=CompactInts.of(np.searchsorted(device_of, np.arange(len(names) + 1))),
         parts=Parts(*map(CompactInts.of, (row_group, first_row, rows, first, last, fill))),
         row_groups=tuple(row_groups),
@@ -462,8 +491,17 @@ def _leaves(types: tuple[DataType, ...]) -> tuple[int, ...]:
     return (*range(len(FIXED_COLUMNS)), *accumulate(fields, initial=len(FIXED_COLUMNS)))
 
 
+class _Columns(NamedTuple):
+    """The fields of `FileIndex` that follow from its signature."""
+
+    keys: Signature
+    types: tuple[DataType, ...]
+    columns: Mapping[str, tuple[int, DataType]]
+    doubled: Mapping[tuple[str, DataType], int]
+
+
 @lru_cache(_SHARED_MAX)
-def _shared_columns(signature: Signature) -> tuple[Mapping[str, tuple[int, DataType]], tuple[DataType, ...]]:
-    """The position and type of each measurement's column, and the types alone."""
+def _shared_columns(signature: Signature) -> _Columns:
     columns = {name: (at, data_type) for at, (name, data_type) in enumerate(signature, len(FIXED_COLUMNS))}
-    return columns, tuple([data_type for _, data_type in signature])
+    doubled = {key: at for at, key in enumerate(signature, len(FIXED_COLUMNS)) if columns[key[0]][0] != at}
+    return _Columns(signature, tuple([data_type for _, data_type in signature]), columns, doubled)

@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Container, Hashable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
 from threading import Lock
@@ -24,6 +24,7 @@ from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
+from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signature
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     NOT_SCALED,
@@ -31,12 +32,13 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
     FileIndex,
     Fill,
     Part,
+    Signature,
     columns_by_type,
     read_index,
 )
 from iotdb_cluster.storage.timeseries.parquet.hours import Hours, read_hour_statistics, read_hours
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
-from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
@@ -89,11 +91,22 @@ def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
         raise Corruption(path, damage.offset, damage.what, WAY_OUT) from damage
 
 
+def index_in(disk: Disk, path: str, size: int) -> FileIndex:
+    """The index in the footer of a file. Raise `MalformedInput` or an error of pyarrow if it is not a data file."""
+
+    def find_columns(listed: Signature, fills: Sequence[str]) -> Signature:
+        # This may read pages that nobody has verified, so the file is not mapped.
+        with pa.PythonFile(disk.reader(path), mode="r") as source:
+            return whole_signature(OpenedFile(source), listed, fills)
+
+    return read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))), size, find_columns)
+
+
 def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
     path = f"{directory}/{file.directory_path}"
     try:
-        index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))), file.size)
+        index = index_in(disk, path, file.size)
         if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
             raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
     except FileNotFoundError as error:
@@ -234,9 +247,9 @@ class FileReader:
         value_bytes = _COMPACT_VALUE_BYTES if is_scaled and self._is_shared(row_group) else VALUE_BYTES
         return value_bytes * self.index.row_groups[row_group]
 
-    def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
-        """The statistics of a measurement in the parts at some positions, with the named partial aggregates."""
-        position, data_type = self.index.columns[measurement]
+    def statistics(self, parts: Positions, column: ColumnKey, names: Sequence[str]) -> RunStatistics:
+        """The statistics of a column in the parts at some positions, with the named partial aggregates."""
+        position = self._position_of(column)
         found = self._access.statistics.get((self._path, position))
         if found is None:
             described = np.flatnonzero(self.has_statistics(self.index.parts.rows[:]))
@@ -245,7 +258,7 @@ class FileReader:
             self._access.statistics.put(
                 (self._path, position), found, _ENTRY_BYTES + described.nbytes + found[1].nbytes
             )
-        return statistics_in(found[1], found[0].searchsorted(parts), data_type, names)
+        return statistics_in(found[1], found[0].searchsorted(parts), column[1], names)
 
     def hours(self, segment: int) -> Hours:
         """The hours of a segment of `FileIndex.hours`. They stay cached, because each measurement needs them."""
@@ -291,7 +304,7 @@ class FileReader:
     def rows(self, row_group: int, wanted: Container[ColumnKey] | None = None) -> DeviceRows:
         """Read a whole row group. With `wanted`, other columns may be left out."""
         devices, ends = self.index.rows_in(row_group)
-        keys = [] if self.index.is_sparse else list(zip(self.index.columns, self.index.types, strict=True))
+        keys = [] if self.index.is_sparse else list(self.index.keys)
         if wanted is not None:
             keys = [key for key in keys if key in wanted]
         times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
@@ -306,6 +319,10 @@ class FileReader:
             types, names = [of for _, of in columns_by_type(self.index.types)], tuple(self.index.columns)
             table = self._read(row_group, [len(FIXED_COLUMNS) + leaf for leaf in range(2 * len(types))])
             cells = {of: cells_from_arrow(lists, names, of) for of, lists in zip(types, table.columns, strict=True)}
+            if len(names) < len(self.index.keys):
+                places = {name: at for at, name in enumerate(names)}
+                name_of_column = np.array([places[name] for name, _ in self.index.keys], np.int32)
+                cells = {of: replace(own, columns=name_of_column[own.columns]) for of, own in cells.items()}
             found = SparseColumns(len(table), cells)
             self._access.cache.put((self._path, row_group), found, found.size_bytes)
         return found
@@ -315,11 +332,16 @@ class FileReader:
         if self.index.is_sparse and any(keys):
             values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
             return [times if key is None else values.column(*key) for key in keys]
-        positions = [_TIMES if key is None else self.index.columns[key[0]][0] for key in keys]
+        positions = [_TIMES if key is None else self._position_of(key) for key in keys]
         found = {at: self._access.cache.get((self._path, row_group, at)) for at in positions}
         if missing := sorted(at for at, column in found.items() if column is None):
             found |= self._decoded(row_group, missing, keep=keep)
         return [found[at] for at in positions]
+
+    def _position_of(self, key: ColumnKey) -> int:
+        position = self.index.position_of(key)
+        assert position is not None, f"{self._path} has no column {key}"
+        return position
 
     def _sliced(self, part: Part, position: int, *, keep: bool) -> Column:
         """A part of a column. If that has few rows, the next ones are decoded, too: a query often reads several."""

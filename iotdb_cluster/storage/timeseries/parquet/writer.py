@@ -4,12 +4,14 @@ import hashlib
 import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 from zlib_ng.zlib_ng import crc32
 
+from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.storage.columns.arrow_arrays import (
     NotUtf8,
     cells_to_arrow,
@@ -149,6 +151,9 @@ def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataF
 
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
+    for (name, data_type), (next_name, next_type) in pairwise(plan.signature):
+        if name == next_name:
+            raise JobFailed(f"a device of {plan.database} has {name} both as {data_type.name} and as {next_type.name}")
     binary: frozenset[str] = frozenset()
     is_written_sparse = False
     may_turn_sparse = supports(plan.format, Feature.SPARSE_FILES)

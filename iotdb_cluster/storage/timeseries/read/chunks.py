@@ -149,7 +149,7 @@ class FileSource:
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""
         has_column = self.reader.index.position_of(key) is not None
-        return self.reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
+        return self.reader.statistics(parts[:, NUMBER], key, names) if has_column else None
 
     def bounds(self, parts: Positions, key: ColumnKey) -> Bounds:
         """What is known of the values of a column in some parts, without decoding them."""
@@ -161,7 +161,7 @@ class FileSource:
         (described,) = (~is_unknown).nonzero()
         found = [(described[:0], no_values, no_values)]
         if len(described):
-            own = self.reader.statistics(parts[described, NUMBER], key[0], ("least", "greatest"))
+            own = self.reader.statistics(parts[described, NUMBER], key, ("least", "greatest"))
             found.append((described[own.runs], own.partials["least"], own.partials["greatest"]))
         return Bounds(is_unknown, *map(np.concatenate, zip(*found, strict=True)))
 

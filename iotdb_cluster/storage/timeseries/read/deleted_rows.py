@@ -13,7 +13,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS,
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.precision import LEAST_TIME
 
 
 def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
@@ -57,8 +57,8 @@ def surveyed(file: DataFile, index: FileIndex, deletions: Sequence[Deletion] = (
 
 
 def _is_release(deletion: Deletion, file: DataFile) -> bool:
-    """True if a deletion removes whole buckets, as the release of a move does."""
-    has_all_times = (deletion.since, deletion.until) == (LEAST_TIME, GREATEST_TIME)
+    """True if a deletion removes whole buckets, as the release of a move does. A copy may have cut its times."""
+    has_all_times = deletion.since <= file.min_time and file.max_time <= deletion.until
     return has_all_times and deletion.buckets is not None and is_prefix(deletion.path, file.database)
 
 
@@ -87,8 +87,11 @@ def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArr
     """For each of these fill patterns, the share of a measurement in all columns with values."""
     if measurement not in index.columns:
         return np.zeros(len(fills))
-    column = index.columns[measurement][0] - len(FIXED_COLUMNS)
+    positions = [index.columns[measurement][0], *[at for key, at in index.doubled.items() if key[0] == measurement]]
     different, which = np.unique(fills, return_inverse=True)
     patterns = [index.fills[fill] for fill in different.tolist()]
-    shares = [0 if each[column] == Fill.NONE else 1 / (len(each) - each.count(Fill.NONE)) for each in patterns]
-    return np.array(shares, float)[which]
+    shares = np.zeros(len(patterns))
+    for at, pattern in enumerate(patterns):
+        if any(pattern[position - len(FIXED_COLUMNS)] != Fill.NONE for position in positions):
+            shares[at] = 1 / (len(pattern) - pattern.count(Fill.NONE))
+    return shares[which]

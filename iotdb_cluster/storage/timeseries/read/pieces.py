@@ -36,10 +36,11 @@ class WholePart:
     def statistics(self, names: Sequence[str]) -> RunStatistics:
         """The points as one run, with the named partial aggregates. Decode only what index and statistics lack."""
         reader, part = self.reader, self.part
-        is_text = reader.index.columns[self.measurement][1] is DataType.TEXT
+        _, data_type = reader.index.columns[self.measurement]
+        is_text = data_type is DataType.TEXT
         is_filled = reader.is_filled(part, self.measurement)
         if (names or not is_filled) and reader.has_statistics(part.rows) and not (names and is_text):
-            return reader.statistics(np.array([part.number]), self.measurement, names)
+            return reader.statistics(np.array([part.number]), (self.measurement, data_type), names)
         start, rows, first, last = np.array([[0], [part.rows], [part.min_time], [part.max_time]])
         runs = Runs(start, rows)
         if not is_filled:

@@ -74,7 +74,7 @@ def stretches_of(
 def file_segments(view: SeriesView, access: FileAccess, stretch: Stretch) -> Iterator[Segment]:
     """The parts of the files of a stretch in which the series has points, each with the times of it that count."""
     for age, file in enumerate(stretch.files):
-        index = access.index_of(file)
+        index = access.index_of(file).for_device(view.device)
         if _has_series(view, index):
             reader = _reader_of(view, access, file, index)
             spans = spans_left(view.deletions, file.clean, stretch.first, stretch.last)
@@ -111,7 +111,7 @@ def _last_of_stretch(view: SeriesView, access: FileAccess, stretch: Stretch) -> 
 
 
 def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: int, last: int) -> Point | None:
-    index = access.index_of(file)
+    index = access.index_of(file).for_device(view.device)
     if not _has_series(view, index):
         return None
     reader = _reader_of(view, access, file, index)

@@ -2,7 +2,6 @@
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from operator import itemgetter
 
 import numpy as np
 
@@ -11,7 +10,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.values import native
 from iotdb_cluster.storage.columns.widening import WideKeys
-from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Part
+from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Part
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FileSource
@@ -24,8 +23,11 @@ class WideningReader(FileReader):
 
     def __init__(self, access: FileAccess, file: DataFile, index: FileIndex, keys: WideKeys) -> None:
         columns = {**index.columns, **{name: (index.columns[name][0], data_type) for name, data_type in keys}}
-        types = tuple(map(itemgetter(1), columns.values()))
-        super().__init__(access, file, replace(index, columns=columns, types=types))
+        shown = list(index.keys)
+        for key in keys:
+            shown[columns[key[0]][0] - len(FIXED_COLUMNS)] = key
+        types = tuple([data_type for _, data_type in shown])
+        super().__init__(access, file, replace(index, columns=columns, keys=tuple(shown), types=types))
         self._stored = FileReader(access, file, index)
         self._wide_types = dict(keys)
 
@@ -37,8 +39,8 @@ class WideningReader(FileReader):
         stored = zip(keys, self._stored.whole_columns(row_group, stored_keys, keep=keep), strict=True)
         return [column if key is None else self._wide_column(column, key[0]) for key, column in stored]
 
-    def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
-        return _converted(self._stored.statistics(parts, measurement, names), self.index.columns[measurement][1])
+    def statistics(self, parts: Positions, column: ColumnKey, names: Sequence[str]) -> RunStatistics:
+        return _converted(self._stored.statistics(parts, self._stored_key(column), names), column[1])
 
     def hour_statistics(
         self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
@@ -72,6 +74,7 @@ class _DevicesOfFile(FileSource):
         self._opened = WideningReader(access, file, index, keys)
         self._devices = devices
         self._keys = keys
+        self._is_doubled = len(index.columns) < len(index.keys)
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
         parts = super().parts_of(devices)
@@ -81,7 +84,7 @@ class _DevicesOfFile(FileSource):
 
     def key_of(self, chunk: int) -> Hashable:
         """Results that were cached before the widening must not be found."""
-        return super().key_of(chunk), self._keys
+        return super().key_of(chunk), self._keys, self._devices if self._is_doubled else None
 
 
 def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAccess) -> Iterator[FileSource]:
@@ -93,6 +96,9 @@ def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAcce
     classes: dict[WideKeys, frozenset[str]] = {}
     for file in files:
         index = access.index_of(file)
+        if index.doubled:
+            yield from _sources_by_device(view, access, file, index)
+            continue
         if index.columns is not columns:  # Most files of a database share this object.
             columns = index.columns
             classes = _classes_of(view, index)
@@ -102,10 +108,21 @@ def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAcce
             yield FileSource(access, file)
 
 
+def _sources_by_device(
+    view: DatabaseView, access: FileAccess, file: DataFile, index: FileIndex
+) -> Iterator[FileSource]:
+    """In a file with doubled columns, it depends on the device which of them must be converted."""
+    for device in sorted(set(view.devices).intersection(index.devices)):
+        own = index.for_device(device)
+        stored = {(name, data_type) for name, (_, data_type) in own.columns.items()}
+        wide = frozenset([view.widened.present_key(device, key) for key in stored]) - stored
+        yield _DevicesOfFile(access, file, own, frozenset({device}), wide)
+
+
 def _classes_of(view: DatabaseView, index: FileIndex) -> dict[WideKeys, frozenset[str]]:
     """All devices of a view by the conversions that they need. Empty if none needs any."""
     wanted = frozenset(view.devices)
-    of_store = view.widened.classes_in(zip(index.columns, index.types, strict=True))
+    of_store = view.widened.classes_in(index.keys)
     classes = {keys: devices for keys, devices in of_store.items() if not devices.isdisjoint(wanted)}
     if classes and (others := wanted.difference(*classes.values())):
         classes[frozenset()] = others

@@ -1,0 +1,81 @@
+"""The jobs of a store that have failed without an effect, and when each may be repeated."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+FIRST_PAUSE_MS = 10_000
+"""The pause doubles with each failure. Faulty memory rarely strikes twice, but a fault of the program always does."""
+
+LONGEST_PAUSE_MS = 3_600_000
+
+FORGOTTEN_AFTER_MS = 86_400_000
+"""A job that nothing has repeated for so long after its pause is no longer needed."""
+
+
+@dataclass(slots=True)
+class FailedJob:
+    reason: str
+    attempts: int
+    retry_at_ms: int | None = None
+    """None until `FailedJobs.advance` has told the time."""
+    is_paused: bool = True
+
+    @property
+    def pause_ms(self) -> int:
+        return min(FIRST_PAUSE_MS << (self.attempts - 1), LONGEST_PAUSE_MS)
+
+
+class FailedJobs:
+    """The last failure of each input. Only the runtime's thread changes it, and any thread may read it.
+
+    The pause belongs to the inputs, because the next choice may put the same files into another job.
+    """
+
+    def __init__(self) -> None:
+        self.by_input: dict[str, FailedJob] = {}
+        """By the path of each file in the store's directory. Each change makes a new dictionary."""
+        self._due_at_ms = 0
+        """Nothing happens before this time."""
+
+    def __bool__(self) -> bool:
+        return bool(self.by_input)
+
+    def __repr__(self) -> str:
+        return repr(self.by_input)
+
+    @property
+    def paused(self) -> frozenset[str]:
+        return frozenset([path for path, job in self.by_input.items() if job.is_paused])
+
+    def note(self, inputs: Collection[str], reason: str) -> FailedJob:
+        earlier = [self.by_input[path].attempts for path in inputs if path in self.by_input]
+        job = FailedJob(reason, 1 + max(earlier, default=0))
+        self.by_input = self.by_input | dict.fromkeys(inputs, job)
+        self._due_at_ms = 0
+        return job
+
+    def forget(self, inputs: Iterable[str]) -> None:
+        """These inputs are gone, because a job has succeeded, or their points were deleted."""
+        if self.by_input:
+            gone = set(inputs)
+            self.by_input = {path: job for path, job in self.by_input.items() if path not in gone}
+
+    def advance(self, now_ms: int) -> bool:
+        """Tell the time, which a store does not know. True if a pause has ended."""
+        if not self.by_input or now_ms < self._due_at_ms:
+            return False
+        has_ended = False
+        outdated: list[str] = []
+        self._due_at_ms = now_ms + LONGEST_PAUSE_MS
+        for path, job in self.by_input.items():
+            if job.retry_at_ms is None:
+                job.retry_at_ms = now_ms + job.pause_ms
+            if now_ms < job.retry_at_ms:
+                self._due_at_ms = min(self._due_at_ms, job.retry_at_ms)
+            elif job.is_paused:
+                job.is_paused = False
+                has_ended = True
+            elif now_ms >= job.retry_at_ms + FORGOTTEN_AFTER_MS:
+                outdated.append(path)
+        self.forget(outdated)
+        return has_ended
