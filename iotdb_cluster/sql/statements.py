@@ -32,7 +32,7 @@ class QueryStatement(Statement):
 
 @dataclass(frozen=True, slots=True)
 class StatementSequence(Statement):
-    """Several statements from one text, such as CREATE ALIGNED TIMESERIES. They run in order until one fails."""
+    """Several statements from one text, such as CREATE ALIGNED TIMESERIES. All are checked, and then run in order."""
 
     statements: tuple[Statement, ...]
 

@@ -64,6 +64,14 @@ class AccountStatements:
         if isinstance(statement, account_sql.AlterUser) and statement.user == update.session.user:
             update.session.password = statement.password
 
+    def check(self, statement: sql.Statement, update: UpdateContext) -> None:
+        """Raise what `carry_out` would raise with the present accounts, and change nothing."""
+        if isinstance(statement, account_sql.RevokePrivileges):
+            change = self._revocation(statement, update).change()
+        else:
+            change = self._change(statement)
+        self._node.cluster.ready_state().accounts.after(change)
+
     async def reset_password(self, user: str, password: str, deadline: Deadline) -> None:
         """Set a password for a caller who has the cluster secret instead of a session."""
         await self._enter(self._change(account_sql.AlterUser(user, password)), deadline)

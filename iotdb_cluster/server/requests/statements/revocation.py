@@ -89,7 +89,7 @@ class Revocation:
         what = "any of these privileges" if is_group else unmatched[0]
         kept = self._grants_with(self._meant_rights, self._holders)
         if not kept:
-            return AccountRefused(f"{name} does not have {what} on {self._path_text}")
+            return AccountRefused(f"nothing was revoked: {name} does not have {what} on {self._path_text}")
         return AccountRefused(
             f"nothing was revoked: {name} has no grant of {what} at or below {self._path_text}, and keeps access "
             f"through {kept}. Revoke such a grant or role as a whole, and grant again what {name} still needs"

@@ -25,14 +25,9 @@ class SeriesStatements:
 
     async def create(self, statement: sql.CreateTimeseries) -> None:
         schema = statement.schema
-        await self._check_new_series(schema.path)
         try:
-            self._node.cluster.check_free(schema.path)
-            paths.check_series(schema.path)
-            await self._check_database_of(schema.path)
-            await self._finder.check_place(schema.path)
+            await self.check_creation(schema)
             if schema.props:
-                await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
                 await self._writes.create_series(schema, self._deadline)
             else:
                 plan = CreateTimeseriesPlan(schema.path, schema.data_type, schema.encoding, schema.compression)
@@ -46,6 +41,15 @@ class SeriesStatements:
                 f"the dead band of {self._rules.path_text(schema.path)} was ignored: every point is stored. "
                 "Filter in the collector instead"
             )
+
+    async def check_creation(self, schema: TimeseriesSchema) -> None:
+        """Raise if the path or the alias of a new series is invalid or taken."""
+        await self._check_new_series(schema.path)
+        self._node.cluster.check_free(schema.path)
+        paths.check_series(schema.path)
+        await self._check_database_of(schema.path)
+        await self._finder.check_place(schema.path)
+        await self._check_alias(schema, "Alias [{}] for Path [{}] already exist")
 
     async def alter(self, statement: sql.AlterTimeseries) -> None:
         path = statement.path

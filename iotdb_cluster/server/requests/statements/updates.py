@@ -90,14 +90,38 @@ class UpdateExecutor:
 
     async def _check_and_execute(self, statement: sql.Statement) -> None:
         with self._audit(statement):
-            if isinstance(statement, account_sql.AccountChange):
-                # On a node that is behind, a dropped user could change the password of a new user of that name.
-                await self._node.cluster.catch_up(self._update.deadline)
-            self._permissions.check(statement)
-            if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
-                check_privileges(statement.privileges)
+            await self._check(statement)
             self.has_begun = True
             await self._execute(statement)
+
+    async def _check(self, statement: sql.Statement) -> None:
+        if isinstance(statement, account_sql.AccountChange):
+            # On a node that is behind, a dropped user could change the password of a new user of that name.
+            await self._node.cluster.catch_up(self._update.deadline)
+        self._permissions.check(statement)
+        if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
+            check_privileges(statement.privileges)
+
+    async def _execute_sequence(self, parts: Sequence[sql.Statement]) -> None:
+        """Each part is a log entry of its own, which cannot be taken back. So all parts are checked first."""
+        if len(parts) > 1:
+            for part in parts:
+                await self._check_part(part)
+        for part in parts:
+            await self.carry_out(part)
+
+    async def _check_part(self, part: sql.Statement) -> None:
+        """Raise what the part would raise if it ran now. Only a refusal is audited here."""
+        try:
+            await self._check(part)
+            match part:
+                case account_sql.GrantPrivileges() | account_sql.RevokePrivileges():
+                    AccountStatements(self._node).check(part, self._update)
+                case sql.CreateTimeseries(schema):
+                    await SeriesStatements(self._update).check_creation(schema)
+        except RequestError:
+            with self._audit(part):
+                raise
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
         """`deleteData` of 2020. Its patterns have the meaning of 2020 in every dialect."""
@@ -152,8 +176,7 @@ class UpdateExecutor:
                 async with update.warning_of_dependants(statement):
                     await DataTypeChange(update, statement).carry_out()
             case sql.StatementSequence(statements):
-                for each in statements:
-                    await self.carry_out(each)
+                await self._execute_sequence(statements)
             case _ if isinstance(statement, ContinuousQueryChange):
                 for warning in await ContinuousQueryChanges(self._node, self._session).carry_out(statement):
                     update.warn(warning)
