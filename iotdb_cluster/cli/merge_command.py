@@ -5,7 +5,7 @@ from time import time_ns
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
-from iotdb_cluster.apps.backup.merges import MergeCounts, MergeOptions, Merger, chosen_series
+from iotdb_cluster.apps.backup.merges import MergeCounts, MergeOptions, Merger, check_tag_keys, chosen_series
 from iotdb_cluster.apps.backup.restores import check_precision
 from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.cli.options import say
@@ -42,11 +42,13 @@ class MergeCommand:
         self._chosen = {path: chosen_series(generation, path, options.patterns) for path in targets}
         if options.patterns:
             self._chosen = {path: series for path, series in self._chosen.items() if series}
-        for live in map(self._live.__getitem__, self._chosen):
+        for path, devices in self._chosen.items():
+            live = self._live[path]
             check_database(live.path)
             live.check_access()
             if (refusal := self._state.database_error(live.path)) is not None:
                 raise CommandRefused(refusal.message)
+            check_tag_keys(generation, path, devices, live)
 
     def _check_patterns(self) -> None:
         for pattern in self._options.patterns:

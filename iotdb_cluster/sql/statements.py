@@ -106,6 +106,13 @@ class DeleteTimeseries(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class DropUnusedTagKeys(Statement):
+    """DROP UNUSED TAG KEYS. The patterns match measurements of line protocol, or paths above them."""
+
+    patterns: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class SetTtl(Statement):
     """SET TTL TO: points older than now - `ttl_ms` (>= 0) are not returned."""
 

@@ -298,6 +298,8 @@ def tag_keys_of_format_9(session, turn):
     """Each round frees the tag keys of the round before, and claims others for the same path."""
     if turn > 1:
         session.execute("DELETE TIMESERIES root.keyed.press.**")
+    if session.tag_keys("root.keyed.press"):  # Release 0.8.0 has freed them with the series, and lacks this statement.
+        session.execute("DROP UNUSED TAG KEYS root.keyed.press")
     assert {"root.keyed.press": [(f"key{turn}",)]} == session.tag_keys("root.keyed.press", [f"key{turn}"])
     session.insert_row("root.keyed.press.a", turn, ["v"], [turn])
 

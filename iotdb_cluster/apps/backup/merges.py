@@ -6,8 +6,9 @@ writes between them, at the very time of a saved one, is replaced.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import numpy as np
 
@@ -17,11 +18,15 @@ from iotdb_cluster.apps.backup.missing_points import MissingPoints
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.restores import group_limit_of
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, runs_in, saved_rows
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import key_conflicts
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
 from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -75,6 +80,25 @@ def chosen_series(generation: BackupGeneration, path: str, patterns: Sequence[Pa
             if own:
                 found.setdefault(device, []).append(own)
     return found
+
+
+def check_tag_keys(generation: BackupGeneration, path: str, devices: Iterable[str], live: LiveDatabase) -> None:
+    """Raise `CommandRefused` if any of these devices of the saved database `path` would get other tags."""
+    renamed = partial(renamed_path, path, live.path)
+    tag_keys = generation.state.tag_keys
+    saved = [(renamed(measurement), keys) for measurement, keys in tag_keys.below(path)]
+    # A database may also lie below its measurement, as `root.plant.press.ulm` does.
+    saved += [(measurement, keys) for measurement, keys in tag_keys.entries if path.startswith(f"{measurement}.")]
+    conflicts = key_conflicts(saved, live.state().tag_keys.entries, map(renamed, devices))
+    if not conflicts:
+        return
+    first = conflicts[0]
+    raise CommandRefused(
+        f"a merge would give the points of {counted(len(conflicts), 'measurement')} the wrong tags: "
+        f"{current_path_text(first.path)} has the tag keys ({', '.join(first.source_keys)}) in the backup, "
+        f"but ({', '.join(first.target_keys)}) in the cluster. Merge into a new database with "
+        f"--database {current_path_text(path)} --as root.NEW, or choose other series with --path"
+    )
 
 
 class Merger:
@@ -140,6 +164,8 @@ class Merger:
             return
         tag_keys = [(self._renamed(path), keys) for path, keys in self._generation.state.tag_keys.below(self._path)]
         self._live.create(group_limit_of(self._generation, self._path), tag_keys)
+        # A collector may have claimed other keys since the command has compared them. From here on, they are fixed.
+        check_tag_keys(self._generation, self._path, self._saved_devices, self._live)
         if self._counts.new_series:
             for series in self._live.create_series(self._missing_series()):
                 self._progress.say(f"{series} is created without its alias, because that means another series now")

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import KeyConflict, key_conflicts
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey
@@ -75,6 +76,22 @@ def has_other_labels(theirs: Measurement, mine: Measurement | None) -> bool:
 
 def _is_label(key: str) -> bool:
     return key == ALIAS or key.startswith((TAG, ATTRIBUTE))
+
+
+def tag_key_conflicts(target: str, edge: PipeSchema, centre: PipeSchema) -> list[KeyConflict]:
+    """The measurements whose devices would get other tags in the centre's database `target`."""
+    return key_conflicts(
+        [(target + path, keys) for path, keys in edge.tag_keys],
+        [(target + path, keys) for path, keys in centre.tag_keys],
+        (target + device for device in edge.devices),
+    )
+
+
+def key_conflict_text(conflict: KeyConflict) -> str:
+    return (
+        f"{current_path_text(conflict.path)} has the tag keys ({', '.join(conflict.source_keys)}) at the edge, "
+        f"but ({', '.join(conflict.target_keys)}) at the centre"
+    )
 
 
 def series_text(database: str, device: str, name: str) -> str:

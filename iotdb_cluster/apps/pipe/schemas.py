@@ -7,10 +7,16 @@ from operator import attrgetter
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.gaps import Gaps
-from iotdb_cluster.apps.pipe.schema_differences import Measurements, device_differences, left_out_series
+from iotdb_cluster.apps.pipe.schema_differences import (
+    Measurements,
+    device_differences,
+    key_conflict_text,
+    left_out_series,
+    tag_key_conflicts,
+)
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.types.pipes import PipeSchema, SeriesKey
+from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
@@ -82,7 +88,7 @@ class SchemaCopy:
 
     def _update_centre(self, fencing_token: bytes, *, is_first: bool) -> None:
         expected = self._at_centre or self._at_edge
-        centre = self._centre.schema(expected)
+        centre = self._checked_centre_schema(expected)
         now_s = self._edge.pace.timer.now_s()
         if centre is not expected or now_s >= self._ask_again_at_s:
             self._declined.clear()
@@ -94,7 +100,7 @@ class SchemaCopy:
             self._before_writing(wanted, centre, is_first=is_first)
             for part in _calls_of(wanted):
                 self._centre.write_schema(fencing_token, part)
-            centre = self._centre.schema(_merged(centre, wanted))
+            centre = self._checked_centre_schema(_merged(centre, wanted))
             wanted = self._wanted(centre)
         self._declined.update(
             (device, series) for device, measurements in wanted.devices.items() for series in measurements
@@ -111,6 +117,16 @@ class SchemaCopy:
             if len(measurements) > len(self.carried.get(device, ()))
         )
         self.foreign_devices = tuple(sorted(foreign))
+
+    def _checked_centre_schema(self, expected: PipeSchema) -> PipeSchema:
+        """Raises `PipeRefused` if a path means other tags at the centre. Nobody could separate the points again."""
+        centre = self._centre.schema(expected)
+        if conflicts := tag_key_conflicts(self._centre.database.path, self._at_edge, centre):
+            raise PipeRefused(
+                f"{key_conflict_text(conflicts[0])}, so its points would get the wrong tags. "
+                'Make way at the centre, or use another target: see docs/pipes.md, "Other tag keys"'
+            )
+        return centre
 
     def _before_writing(self, wanted: PipeSchema, centre: PipeSchema, *, is_first: bool) -> None:
         differences = device_differences(wanted, centre)

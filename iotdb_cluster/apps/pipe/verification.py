@@ -9,7 +9,14 @@ from itertools import pairwise
 from iotdb_cluster.apps.pipe.client import PipeClient, check_precisions
 from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
-from iotdb_cluster.apps.pipe.schema_differences import device_differences, left_out_series, left_out_text, series_text
+from iotdb_cluster.apps.pipe.schema_differences import (
+    device_differences,
+    key_conflict_text,
+    left_out_series,
+    left_out_text,
+    series_text,
+    tag_key_conflicts,
+)
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import Span, joined
 from iotdb_cluster.types.dates.datetimes import exact_time_text
@@ -132,6 +139,8 @@ class Verification:
         for path, keys in set(edge.tag_keys) - set(centre.tag_keys):
             name = current_path_text(database + path)
             found[f"{name} lacks the tag keys {', '.join(keys)} at the centre"] = Mismatch.MISSING
+        for conflict in tag_key_conflicts(self._centre.database.path, edge, centre):
+            found[key_conflict_text(conflict)] = Mismatch.MISSING
         if self._with_surplus:
             for device, diff in device_differences(centre, edge).items():
                 for series in diff.missing:

@@ -122,7 +122,8 @@ def too_many_series(node: str) -> TooManySeries:
     """The writer may not see other databases, so the message does not name the paths that take the memory."""
     return TooManySeries(
         f"too many series: new ones would exceed series_memory_limit_mb on {node}. 'iotdb-cluster status' "
-        "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit"
+        "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit. "
+        "After deleting whole measurements for good, DROP UNUSED TAG KEYS frees their keys: see docs/failures.md"
     )
 
 

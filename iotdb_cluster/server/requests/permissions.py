@@ -181,6 +181,9 @@ class Permissions:
                 self.require(DELETE_TIMESERIES, [each for each in patterns if not may_delete(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
+            case sql.DropUnusedTagKeys(patterns):
+                # The keys of a measurement also decide the paths of other users' lines, which lie beside it.
+                self.require(DELETE_TIMESERIES, [".".join(nodes_of(pattern)[:2]) for pattern in patterns])
             case sql.CreateDatabase(path) | sql.AlterDatabase(path):
                 self.require(SET_STORAGE_GROUP, [path])
             case sql.SetTtl(path) | sql.UnsetTtl(path):

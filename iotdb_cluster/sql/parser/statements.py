@@ -213,6 +213,7 @@ _ALL = _OF_2020 + _table({
     **dict.fromkeys(("DROP CONTINUOUS QUERY", "DROP CQ"), lambda reader: DropContinuousQuery(reader.name())),
     "DROP JOB": jobs.drop,
     "DROP PIPE": pipes.drop,
+    "DROP UNUSED TAG KEYS": lambda reader: sql.DropUnusedTagKeys(reader.patterns()),
     "ALTER PIPE": pipes.alter,
     "ACCEPT REPLACEMENT": lambda reader: sql.AcceptReplacement(),
     "ACCEPT CLOCK": lambda reader: sql.AcceptClock(reader.timestamp() if reader.accept("AT") else None),

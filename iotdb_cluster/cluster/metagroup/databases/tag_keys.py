@@ -7,8 +7,8 @@ are proposed for a path, the first one is kept, so two tags never share a level.
 An entry without keys, such as `root.plant`, marks a database whose retention policies have databases of their own.
 Databases of earlier releases lack it.
 
-A writer adds an entry with each new measurement. So the entries count against the limit on series, and DELETE
-TIMESERIES frees those that no series needs any more.
+A writer adds an entry with each new measurement. So the entries count against the limit on series. An entry outlives
+its series, because results, grants and backups rely on it. Only DROP UNUSED TAG KEYS and DROP DATABASE free it.
 """
 
 from bisect import bisect_left, insort
@@ -165,6 +165,30 @@ class TagKeys:
     def decode(cls, data: bytes) -> "TagKeys":
         """Raises `MalformedInput`."""
         return cls(read_all(lambda reader: reader.each(lambda: read_path_keys(reader), 8), "tag keys", data))
+
+
+@dataclass(frozen=True, order=True)
+class KeyConflict:
+    """The same levels below a path stand for different tags at the source and at the target of a copy."""
+
+    path: str
+    source_keys: tuple[str, ...]
+    target_keys: tuple[str, ...]
+
+
+def key_conflicts(source: Iterable[PathKeys], target: Iterable[PathKeys], devices: Iterable[str]) -> list[KeyConflict]:
+    """The conflicts that would give any of these devices other tags at the target. All paths are the target's."""
+    owners = {(path, len(keys)): keys for path, keys in target}
+    conflicts: dict[tuple[str, int], KeyConflict] = {}
+    for path, keys in source:
+        target_keys = owners.get((path, len(keys)), keys)
+        if target_keys != keys:
+            conflicts[path, len(keys)] = KeyConflict(path, keys, target_keys)
+    if not conflicts:
+        return []
+    counts = {count for _, count in conflicts}
+    used = {(".".join(nodes[:-count]), count) for nodes in map(nodes_of, devices) for count in counts}
+    return sorted(conflicts[place] for place in used & conflicts.keys())
 
 
 def encode_path_keys(entry: PathKeys) -> bytes:

@@ -6,7 +6,6 @@ from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.server.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
-from iotdb_cluster.server.requests.statements.unused_tag_keys import free_unused_tag_keys
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
@@ -58,7 +57,6 @@ class DeleteStatements:
             )
         self._update.affected += distinct
         await self._writes.delete_series(self._targets.to_send(targets), self._deadline, self._targets.series)
-        await free_unused_tag_keys(self._update, patterns)
         self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:

@@ -1,67 +1,89 @@
-"""Frees the tag keys of the measurements whose last series a DELETE TIMESERIES has removed."""
+"""Executes DROP UNUSED TAG KEYS.
+
+Stored results, grants and backups rely on what the levels of a path mean, also when its series are gone. The cluster
+cannot know all of them. So only a user decides that a path may get another meaning.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
 
-from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
-from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.paths import WILDCARD, name_of, nodes_of, series_path, split_series
-from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
-
-_MEASUREMENT_LEVELS = 3
-"""The path of a measurement of line protocol has so many nodes: `root.plant.press`."""
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.paths import ROOT, WILDCARD, is_prefix, name_of, series_path, split_series
+from iotdb_cluster.types.patterns import BELOW, Pattern
 
 _END_OF_MEASUREMENT = re.compile(r"[,\\]")
 
+_DROPPED = (
+    "were dropped, so lines with other tags can now take these paths. Continuous queries would add such lines to the "
+    "results of the old ones, grants on these paths would cover other lines, and restore --merge would refuse older "
+    "backups. Move such results and check such grants before anybody writes these measurements again"
+)
 
-async def free_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -> None:
-    """Call it after the series of these patterns were deleted.
+
+async def drop_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -> None:
+    """Free the keys of the measurements at or below these patterns.
 
     The keys of `press` also decide the paths of its other key sets, such as `press,zone`. So they stay while any of
     these has a series. They also stay for a pipe, whose centre keeps the deleted series and their keys.
     """
+    await update.node.cluster.catch_up(update.deadline)
     state = update.node.cluster.ready_state()
-    if not supports(state.format, Feature.TAG_KEY_CHANGES):
-        return
-    deleted = [Pattern.parse(Pattern.of_statement(pattern).wide) for pattern in patterns]
-    piped = [pipe.options.database + BELOW for pipe in state.pipes.outgoing]
-    by_database: dict[str, list[PathKeys]] = {}
-    for above in sorted({".".join(nodes_of(database)[:2]) for database in state.databases}):
-        if any(pattern.may_match_below(nodes_of(above)) for pattern in deleted) and not overlap(piped, [above + BELOW]):
-            by_database[above] = [entry for entry in state.tag_keys.below(above) if _is_affected(entry[0], deleted)]
-    for database, entries in by_database.items():
-        if entries:
-            await _free(update, database, entries)
+    state.require(Feature.TAG_KEY_CHANGES)
+    sources = [pipe.options.database for pipe in state.pipes.outgoing]
+    piped: set[str] = set()
+    by_parent: dict[str, list[PathKeys]] = {}
+    for path, keys in _matching_entries(update, state.tag_keys, patterns):
+        if any(is_prefix(source, path) or is_prefix(path, source) for source in sources):
+            piped.add(path)
+        else:
+            by_parent.setdefault(split_series(path)[0], []).append((path, keys))
+    for parent, entries in by_parent.items():
+        update.affected += await _free(update, parent, entries)
+    dropped = set(update.affected)
+    used = {path for entries in by_parent.values() for path, _ in entries} - dropped
+    _warn(update, dropped, _DROPPED)
+    _warn(update, used, "stay, because series still use them")
+    _warn(update, piped, "stay, because a pipe reads their database")
 
 
-async def _free(update: UpdateContext, database: str, entries: Sequence[PathKeys]) -> None:
-    used = await _used_stems(update, database)
+def _matching_entries(update: UpdateContext, tag_keys: TagKeys, patterns: Sequence[str]) -> list[PathKeys]:
+    """`press.**` also matches `press` itself, so the pattern that has deleted the series finds their keys."""
+    entries: set[PathKeys] = set()
+    for text in patterns:
+        pattern = Pattern.of_statement(text.removesuffix(BELOW), matches_below=True)
+        matches = [(path, keys) for path, keys in tag_keys.below(ROOT) if pattern.matches(path)]
+        if not matches:
+            update.warn_of_unmatched([text], "measurement with tag keys")
+        entries.update(matches)
+    return sorted(entries)
+
+
+def _warn(update: UpdateContext, paths: set[str], outcome: str) -> None:
+    if paths:
+        update.warn(f"the tag keys of {counted(len(paths), 'measurement')} {outcome}")
+
+
+async def _free(update: UpdateContext, parent: str, entries: Sequence[PathKeys]) -> list[str]:
+    """Free the unused ones among some entries directly below `parent`. Returns their paths."""
+    used = await _used_stems(update, parent)
     unused = [entry for entry in entries if _stem_of(entry[0]) not in used]
     if not unused:
-        return
+        return []
     await update.writes.databases.free_tag_keys(unused, update.node.context.write_deadline())
     # A writer that still knew the keys may have created a series meanwhile.
-    used = await _used_stems(update, database)
+    used = await _used_stems(update, parent)
     needed = [entry for entry in unused if _stem_of(entry[0]) in used]
     await update.writes.databases.enter_tag_keys(needed, update.node.context.write_deadline())
+    return [path for path, _ in unused if _stem_of(path) not in used]
 
 
-def _is_affected(path: str, deleted: Sequence[Pattern]) -> bool:
-    """True for the path of a measurement if a pattern may have matched series of any of its key sets."""
-    if len(nodes_of(path)) != _MEASUREMENT_LEVELS:
-        return False
-    for pattern in deleted:
-        named = ".".join(pattern.nodes[:_MEASUREMENT_LEVELS])
-        if pattern.may_match_below(nodes_of(path)) or _stem_of(named) == _stem_of(path):
-            return True
-    return False
-
-
-async def _used_stems(update: UpdateContext, database: str) -> set[str]:
+async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
     """A reader catches up only once, so each look needs a new one."""
 
     def stems(rows: Iterable[Listed]) -> set[str]:
@@ -69,7 +91,7 @@ async def _used_stems(update: UpdateContext, database: str) -> set[str]:
 
     context = update.node.context
     reader = CatalogReader(update.node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
-    return await reader.listings.listed(Listing(series_path(database, WILDCARD), False, Kind.INTERNAL), stems)
+    return await reader.listings.listed(Listing(series_path(parent, WILDCARD), False, Kind.INTERNAL), stems)
 
 
 def _stem_of(path: str) -> str:

@@ -25,6 +25,7 @@ from iotdb_cluster.server.requests.statements.replacements import accept_replace
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.server.requests.statements.series_like import upsert_like
+from iotdb_cluster.server.requests.statements.unused_tag_keys import drop_unused_tag_keys
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql import account_statements as account_sql
@@ -36,6 +37,7 @@ _AUDITED = (
     account_sql.AccountChange
     | sql.DeleteData
     | sql.DeleteTimeseries
+    | sql.DropUnusedTagKeys
     | sql.SetDataType
     | sql.CreateDatabase
     | sql.AlterDatabase
@@ -152,6 +154,8 @@ class UpdateExecutor:
             case sql.DeleteTimeseries(patterns):
                 async with update.warning_of_dependants(statement):
                     await DeleteStatements(update).delete_series(patterns)
+            case sql.DropUnusedTagKeys(patterns):
+                await drop_unused_tag_keys(update, patterns)
             case sql.CreateDatabase():
                 await self._databases.create(statement)
             case sql.AlterDatabase():
