@@ -123,6 +123,18 @@ def test_pid_1_exits_with_the_status_of_a_stopped_node(machine):
         assert 0 == outside.wait(60)
 
 
+def test_commands_recognise_their_node_in_another_process_namespace(machine):
+    with as_pid_1(["--mount-proc", *COMMAND, "start"], env=machine.variables, cwd=machine.directory) as (
+        outside,
+        first,
+    ):
+        wait_for(Path(machine.directory, "volume/node.pid").exists, "the node serves")
+        assert " is in" in machine.run("add -d --timeout 20")
+        assert machine.run("start -d --if-needed").startswith("nothing to do")
+        first.terminate()
+        assert 0 == outside.wait(60)
+
+
 def test_pid_1_reaps_orphans_but_leaves_the_command_its_own_children():
     program = """if True:
         import os, subprocess, time

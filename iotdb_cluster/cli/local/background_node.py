@@ -16,7 +16,7 @@ from contextlib import closing
 from pathlib import Path
 
 from iotdb_cluster.cli.local.single_node import note_on_new_database
-from iotdb_cluster.cli.local.stop_node import holds_directory, running_pid, stop_node, written_pid
+from iotdb_cluster.cli.local.stop_node import running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
@@ -63,7 +63,7 @@ Say = Callable[[str], None]
 class BackgroundNode:
     """The node that a configuration directory describes.
 
-    Another node may have its address or its data directory. So a report counts only if it comes from the process that
+    Another node may have its address or its data directory. So a report counts only if it comes from the node that
     holds the directory, at the address of the configuration. `own_report` checks that.
     """
 
@@ -130,9 +130,9 @@ class BackgroundNode:
         """
         pid = running_pid(self.directory) if process is None else written_pid(self.directory)
         if pid is None and process is None:
-            # The node is still starting, or its pid file is gone.
+            # The node is still starting, its pid file is gone, or its process id belongs to another namespace.
             report = ask_report(self.address, timeout_ms=2_000)
-            return report if report is not None and holds_directory(report.pid, self.directory) else None
+            return report if report is not None and self._is_from_directory(report) else None
         if pid is None or (process is not None and pid != process.pid):
             return None
         self._check_address_of(pid)
@@ -143,6 +143,13 @@ class BackgroundNode:
                 f"but {self.directory} is in use by process {pid}: correct local_ip or local_meta_port in {self.conf}"
             )
         return report
+
+    def _is_from_directory(self, report: Report) -> bool:
+        """True if the directory is in use, and has the identifier and the address of the node that has reported."""
+        identity = self._identity()
+        if identity is None or identity.identifier != report.node.identifier:
+            return False
+        return (identity.address.ip, identity.address.meta_port) == self.address and self.is_running
 
     def _check_address_of(self, pid: int) -> None:
         """Raise `CommandRefused` if the process that serves from the directory was started with another address."""
