@@ -147,6 +147,18 @@ def test_deleted_points_do_not_return_from_a_summary(aged):
     assert sum(TIMES[4 * DAY + 2 :]) == total(aged)
 
 
+def test_the_points_of_a_removed_file_do_not_return_from_a_summary(aged):
+    aged.write(DeletePlan(2 * DAY - 1, "root.a", first=DAY))
+    aged.settle()
+    assert sum(TIMES) - sum(TIMES[DAY : 2 * DAY]) == total(aged)
+
+
+@pytest.mark.parametrize("time", [4 * DAY - 1, 4 * DAY])
+def test_a_late_point_at_either_end_of_a_summary_counts(aged, time):
+    aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [time + 1_000])}, [time]))
+    assert sum(TIMES) + 1_000 == total(aged)
+
+
 def test_points_that_were_written_after_a_deletion_count(aged):
     aged.write(DeletePlan(4 * DAY - 1, f"{PUMPS[0]}.load"))
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [1_000])}, [5]))
