@@ -5,6 +5,8 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.server.node import summary_keeper
+from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.summary_reader import VisibleSummary
 from iotdb_cluster.types.formats import FORMAT_8
 from tests.sim.cluster.spread_scene import SpreadScene
@@ -21,8 +23,8 @@ def short_pauses(monkeypatch):
     monkeypatch.setattr(summary_keeper, "IDLE_MS", IDLE_MS)
 
 
-def fill(scene):
-    for first in TIMES[::PARTITION]:
+def fill(scene, times=TIMES):
+    for first in times[::PARTITION]:
         rows = ", ".join(f"({time}, {time})" for time in range(first, first + PARTITION))
         for device in ("a", "b"):
             scene.sql(f"INSERT INTO {scene.database}.{device}(time, v) VALUES {rows}")
@@ -73,6 +75,57 @@ def test_summaries_follow_a_late_point_a_power_cut_a_move_and_a_drop():
     scene.sql(f"DROP DATABASE {scene.database}")
     scene.run_ms(2 * IDLE_MS)
     assert [[], [], []] == [summaries_of(node) for node in scene.nodes]
+
+
+def chart_statements(path, start, end):
+    """The statements with which the console draws a chart (`trackOf` in points.js)."""
+    within = f"FROM root WHERE time >= {start} AND time < {end}"
+    functions = ", ".join(f"{name}({path})" for name in ("count", "min_time", "avg", "min_value", "max_value"))
+    return [
+        f"SELECT min_time({path}), max_time({path}), last_value({path}) FROM root",
+        f"SELECT max_time({path}) FROM root WHERE time <= now() + 1m",
+        f"SELECT {path} FROM root WHERE time < {start} ORDER BY time DESC LIMIT 9",
+        f"SELECT {path} FROM root WHERE time >= {end} LIMIT 9",
+        f"SELECT {functions} {within}",
+        f"SELECT max_time({path}), {functions} {within} GROUP BY ([{start}, {end}), 2ms)",
+        f"SELECT time_weighted_avg({path}, 'max_gap'='36500d') {within}",
+    ]
+
+
+def files_for(scene, statement, node):
+    with patch.object(FileAccess, "index_of", autospec=True, side_effect=FileAccess.index_of) as index_of:
+        assert scene.attempt(statement, node).columns
+    return len({call.args[1].directory_path for call in index_of.mock_calls})
+
+
+def test_the_statements_of_a_chart_need_no_more_files_in_an_older_database():
+    scene = SpreadScene().begin()
+    device = f"{scene.database}.a"
+    scene.sql(f"INSERT INTO {device}(time, silent, deleted) VALUES (1, 1, 1)")
+    scene.sql(f"CREATE TIMESERIES {device}.unused WITH DATATYPE=DOUBLE")
+    paths = [f"{device.removeprefix('root.')}.{name}" for name in ("v", "silent", "unused")]
+
+    def costs_after(times):
+        fill(scene, times)
+        scene.run_ms(3 * IDLE_MS)
+        statements = [sql for path in paths for sql in chart_statements(path, times.stop - 8, times.stop)]
+        return [(sql, files_for(scene, sql, node)) for sql in statements for node in scene.nodes]
+
+    young = costs_after(TIMES)
+    scene.sql(f"DELETE TIMESERIES {device}.deleted")
+    old = costs_after(range(len(TIMES), 3 * len(TIMES)))
+    assert [] == [(sql, few, files) for (_, few), (sql, files) in zip(young, old, strict=True) if files > few]
+
+
+def test_windows_that_summaries_cannot_serve_need_no_scan():
+    scene = SpreadScene().begin()
+    fill(scene)
+    scene.run_ms(2 * IDLE_MS)
+    statement = f"SELECT sum(v) FROM {scene.database}.a GROUP BY ([0, {len(TIMES)}), 2ms)"
+    with patch.object(ScanAggregator, "aggregate", autospec=True, side_effect=ScanAggregator.aggregate) as scans:
+        (sums,) = scene.attempt(statement, scene.leader(scene.owner(scene.database))).columns
+    assert [2 * time + 1 for time in TIMES[::2]] == sums.values.tolist()
+    assert not scans.called
 
 
 def test_an_old_history_gets_summaries_only_after_the_upgrade():

@@ -4,6 +4,7 @@ from collections import Counter
 from contextlib import closing
 from dataclasses import replace
 from functools import cache
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -12,6 +13,7 @@ from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read import extent
+from iotdb_cluster.storage.timeseries.read.chunks import FileSource
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.ordered_chunks import OrderedChunks
@@ -25,9 +27,11 @@ from iotdb_cluster.types.devices import (
     RowLimit,
 )
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from tests.server.query.aged_store import DAY, HEAT, HOUR, LOAD, OLD_PUMP, PUMPS, AgedStore
 from tests.server.query.test_scan_clauses import LARGE_PAGES, answer_of
+from tests.storage.timeseries.timeseries_model import create
 
 pytestmark = pytest.mark.slow
 
@@ -36,13 +40,24 @@ YOUNG, OLD = 14, 62
 EVER = LEAST_TIME, GREATEST_TIME
 EVERYTHING = DeviceScan([*PUMPS, OLD_PUMP], None, *EVER, RowChoice.ALL)
 COUNTS = Aggregation([0, 1, 2], (Partial(PartialFunction.COUNT, HEAT), Partial(PartialFunction.COUNT, LOAD)))
+DESCRIPTION = (PartialFunction.MIN_TIME, PartialFunction.MAX_TIME, PartialFunction.LAST)
+"""The console asks for these before each chart."""
+DELETIONS = {
+    "a deleted series": [DeleteTimeseriesPlan(f"{PUMPS[0]}.load")],
+    "a new type": [DeleteTimeseriesPlan(f"{PUMPS[0]}.load"), create(f"{PUMPS[0]}.load", HEAT[1])],
+    # A copy between nodes also cuts the deletion of a series to a time range.
+    "a time range": [DeletePlan(60 * DAY - 3, f"{PUMPS[0]}.load", first=3)],
+}
 
 
 @cache
-def plant(days, *, is_summarized=True):
+def plant(days, *, is_summarized=True, deletion=None):
     aged = AgedStore(days)
     while is_summarized and write_next_summary(aged.store):
         pass
+    if deletion is not None:
+        aged.write(*DELETIONS[deletion])
+        aged.flush()
     return aged
 
 
@@ -80,7 +95,17 @@ def edge_times(store, function):
     return [cells[Partial(function, HEAT).column] for _, _, cells in answer_of(store, edge(function))]
 
 
+def aggregates(store, device, key, functions=DESCRIPTION, width=0):
+    """The results of one series, a list for each row of the pages."""
+    partials = tuple(Partial(function, key) for function in functions)
+    scan = replace(EVERYTHING, devices=[device], aggregation=Aggregation([0], partials, width))
+    return [[cells.get(partial.column) for partial in partials] for _, _, cells in answer_of(store, scan)]
+
+
 QUERIES = {
+    "both ends": lambda store, end: aggregates(store, PUMPS[0], HEAT) == [[0, end, end]],
+    "both ends of a silent series": lambda store, end: aggregates(store, OLD_PUMP, HEAT) == [[0, DAY - 1, DAY - 1]],
+    "both ends of an empty series": lambda store, end: aggregates(store, PUMPS[0], ("alarm", LOAD[1])) == [[None] * 3],
     "the last point": lambda store, end: store.last_point(f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
     "the last point of a silent series": lambda store, end: (
         store.last_point(f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
@@ -128,6 +153,38 @@ def test_a_query_of_few_points_reads_no_more_after_years(name):
     assert len(young.disk.opened_data_files) == len(old.disk.opened_data_files) <= 8
     assert len(young.disk.reads) == len(old.disk.reads)
     assert sum(size for _, size in old.disk.reads) <= 1.1 * sum(size for _, size in young.disk.reads)
+
+
+@pytest.mark.parametrize("deletion", [None, *DELETIONS])
+@pytest.mark.parametrize("days", [YOUNG, OLD])
+def test_each_function_of_a_statement_takes_its_cheapest_source(days, deletion):
+    aged = plant(days, deletion=deletion)
+    functions = (PartialFunction.COUNT, PartialFunction.FIRST, PartialFunction.LAST)
+    assert [[days * DAY, 0, days * DAY - 1]] == aggregates(aged.started(), PUMPS[0], HEAT, functions)
+    assert 3 == len(aged.disk.opened_data_files)
+
+
+@pytest.mark.parametrize("deletion", DELETIONS)
+@pytest.mark.parametrize("days", [YOUNG, OLD])
+def test_a_deletion_costs_the_other_series_no_file_and_no_column(days, deletion):
+    def answers_and_costs(aged, key, functions, width):
+        with patch.object(FileSource, "columns", autospec=True, side_effect=FileSource.columns) as columns:
+            answers = aggregates(aged.started(), PUMPS[0], key, functions, width)
+        return answers, len(aged.disk.opened_data_files), [call.args[2] for call in columns.mock_calls]
+
+    sums = [(HEAT, [PartialFunction.SUM], width) for width in (0, DAY, HOUR - 1)]
+    for query in [(HEAT, DESCRIPTION, 0), (None, [PartialFunction.COUNT], 0), *sums]:
+        assert answers_and_costs(plant(days), *query) == answers_and_costs(plant(days, deletion=deletion), *query)
+
+
+@pytest.mark.parametrize("days", [YOUNG, OLD])
+def test_a_series_that_was_created_again_opens_few_files_of_the_deleted_one(days):
+    aged = plant(days, deletion="a new type")
+    store = aged.started()
+    assert [[None] * 3] == aggregates(store, PUMPS[0], ("load", HEAT[1]))
+    assert [] == first_points(store, f"{PUMPS[0]}.load")
+    assert store.last_point(f"{PUMPS[0]}.load", HEAT[1], *EVER) is None
+    assert 4 == len(aged.disk.opened_data_files)
 
 
 def test_a_search_by_value_opens_only_the_files_around_its_matches():

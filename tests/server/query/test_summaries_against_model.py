@@ -94,8 +94,9 @@ class SummarizedWorld(ScannedWorld):
     def scan_for_summaries(self):
         random = self.random
         partials = [Partial(function) for function in random.sample(OF_ROWS, random.choice([0, 0, 1, 3]))]
+        edge_values = random.sample([PartialFunction.FIRST, PartialFunction.LAST], random.choice([0, 0, 1, 2]))
         for key in sorted({(split_series(path)[1], data_type) for path, data_type in self.model.types.items()}):
-            functions = [*OF_ROWS]
+            functions = [*OF_ROWS, *edge_values]
             if key[1] is not DataType.TEXT:
                 functions += [PartialFunction.LEAST, PartialFunction.GREATEST]
             if key[1] not in (DataType.TEXT, DataType.BOOLEAN):

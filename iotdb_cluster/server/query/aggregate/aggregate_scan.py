@@ -16,13 +16,14 @@ from iotdb_cluster.server.query.aggregate.aggregators import (
     SeriesAggregator,
     stored_aggregator,
 )
-from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
-from iotdb_cluster.server.query.aggregate.scan_plan import Members, planned_scans
-from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates
+from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator, pane_width
+from iotdb_cluster.server.query.aggregate.scan_plan import Members, partial_functions, planned_scans
+from iotdb_cluster.server.query.functions.partial_aggregates import Function, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.predicates import PointFilters, Predicate, tested_positions, time_range
 from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.server.query.scan.aggregate_pages import suits_summaries
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
@@ -40,6 +41,9 @@ MANY_SERIES = 6
 
 _MOST_SPANS = 64
 """Each time range of a condition needs a scan of its own."""
+
+_EDGE_FUNCTIONS = LAST_FUNCTIONS | {Function.FIRST_VALUE, Function.MIN_TIME}
+"""Functions that need only the first and the last point of a series."""
 
 Point = tuple[int, Any]
 """A time and a value."""
@@ -98,6 +102,7 @@ def aggregator_of(
     if windows is not None:
         condition = time_range(windows.start, windows.end, condition)
     filters = PointFilters(condition)
+    grid = Grid.of(windows)
 
     def by_rows(at: int) -> Aggregator:
         begin = partial(scan_rows, sources, plan.series, condition, [at])
@@ -109,18 +114,25 @@ def aggregator_of(
         read, last_point = partial(sources.read, series), partial(sources.last_point, series)
         return stored_aggregator(asked, at, windows, read, last_point, context)
 
-    def is_summarized(at: int) -> bool:
-        """Only scans take aggregates from summaries. A reader finds a last point faster, and skips by values."""
+    def gains_from_scan(at: int) -> bool:
+        """Only scans use summaries, and search both ends. A reader finds a last point faster, and skips by values."""
+        series = plan.series[at]
         times = filters.of(at)
         if (windows is None and plan.wanted[at] <= LAST_FUNCTIONS) or (times and not is_time_range(times)):
             return False
-        return sources.has_summaries(plan.series[at], *time_bounds(times))
+        if windows is None and plan.wanted[at] <= _EDGE_FUNCTIONS:
+            return True
+        hour = sources.summary_hour(series, *time_bounds(times))
+        if hour is None:
+            return False
+        functions = {(split_series(series.path)[1], series.data_type): partial_functions(plan.wanted[at])}
+        return suits_summaries(functions, pane_width(grid), grid.first, hour)
 
-    may_read_alone = filters.are_enough(len(plan.series)) and not Grid.of(windows).overlaps
+    may_read_alone = filters.are_enough(len(plan.series)) and not grid.overlaps
     parts: list[Aggregator] = []
     for group, positions in plan.groups.items():
         has_readers = may_read_alone and sources.is_local(group)
-        wants_scan = not has_readers or has_many_series(len(positions)) or any(map(is_summarized, positions))
+        wants_scan = not has_readers or has_many_series(len(positions)) or any(map(gains_from_scan, positions))
         if wants_scan and can_scan(sources.node) and can_scan_aggregates(plan, condition, spare_tests=0):
             scanned = scan_condition(condition, plan.series)
             parts.append(ScanAggregator(partial(DeviceCursor, sources.finder), plan.scans_of(group), scanned))

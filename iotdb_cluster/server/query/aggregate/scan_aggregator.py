@@ -49,9 +49,7 @@ class ScanAggregator:
 
     def _scans(self, planned: PlannedScan, grid: Grid) -> Iterator[DeviceScan]:
         """One for each time range of the condition."""
-        windows = grid.windows
-        width = 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
-        aggregation = Aggregation(planned.group_of.tolist(), planned.partials, width, origin=grid.first)
+        aggregation = Aggregation(planned.group_of.tolist(), planned.partials, pane_width(grid), origin=grid.first)
         end = int(grid.lasts()[-1])
         for first, last in self._condition.spans:
             yield DeviceScan(
@@ -63,6 +61,12 @@ class ScanAggregator:
                 condition=self._condition.values,
                 aggregation=aggregation,
             )
+
+
+def pane_width(grid: Grid) -> int:
+    """The length of the windows that a scan computes for a grid. With 0, one window has all times."""
+    windows = grid.windows
+    return 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
 
 
 def _table_of(column: ScanColumn, grid: Grid) -> PartialAggregates:

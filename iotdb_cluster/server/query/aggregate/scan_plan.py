@@ -62,7 +62,7 @@ class ScanColumn:
         """For each group of the scan, its place in the table, or -1."""
         self.place_of[ranges(np.array(first_groups), np.full(len(series), size))] = np.arange(len(series) * size)
         self.functions = frozenset[Function]().union(*{one.functions for one in series})
-        needed = sorted({partial for function in self.functions for partial in _NEEDED[function]})
+        needed = sorted(partial_functions(self.functions))
         self.partials = [Partial(function, key) for function in needed]
         self.probes = [Partial(needed[0], (key[0], wider)) for wider in wider_types(key[1])]
         """A group has a result for one of them only if its series was widened after the query had found it."""
@@ -91,6 +91,11 @@ class PlannedScan:
             for (_, size), pairs in alike.items()
         ]
         self.partials = tuple(dict.fromkeys(chain.from_iterable(one.partials + one.probes for one in self.columns)))
+
+
+def partial_functions(functions: Iterable[Function]) -> set[PartialFunction]:
+    """What a scan must compute for some functions."""
+    return {partial for function in functions for partial in _NEEDED[function]}
 
 
 def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None) -> list[PlannedScan]:

@@ -1,6 +1,7 @@
 """Answers a scan of devices that has an aggregation (docs/internals/reads.md, "Aggregates of a scan")."""
 
 from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial, reduce
@@ -52,6 +53,10 @@ _LEAST_SUMMARY_HOURS = 256
 
 _OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})
 _OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
+_EDGE_VALUES = frozenset({PartialFunction.FIRST, PartialFunction.LAST})
+
+_Functions = Mapping[ColumnKey, AbstractSet[PartialFunction]]
+_Tables = Mapping[ColumnKey, GroupTable]
 
 
 def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: PageLimits) -> DevicePage:
@@ -62,6 +67,23 @@ def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: Pag
         if pages is None:
             return empty_page(len(scan.devices))
         return fitting_page(_PageAggregator(scan, aggregation, pages).page, limits)
+
+
+def suits_summaries(functions: _Functions, width: int, origin: int, hour: int) -> bool:
+    """True if summaries can serve these functions in the windows of an `Aggregation`."""
+    if not width:
+        functions = _without_edge_values(functions)
+    has_all = all(hours_have(key[1], list(partials_for(wanted))) for key, wanted in functions.items())
+    return has_all and windows_suit_hours(width, origin, hour)
+
+
+def _without_edge_values(functions: _Functions) -> _Functions:
+    """Summaries lack first and last values. Without windows, a search from each end finds them."""
+    return {key: wanted - _EDGE_VALUES for key, wanted in functions.items()}
+
+
+def _tables_for(functions: _Functions, bins: Bins) -> dict[ColumnKey, GroupTable]:
+    return {key: GroupTable(key, wanted, bins) for key, wanted in functions.items()}
 
 
 class _Extent(NamedTuple):
@@ -96,8 +118,8 @@ class _PageAggregator:
         most_bins = max(1, limits.cells // self._row_cells)
         functions = set[PartialFunction]().union(*self._functions.values())
         is_one_page = not self._aggregation.width and len(self._group_starts) <= most_bins
-        if is_one_page and (functions <= _OF_NEWEST or functions <= _OF_OLDEST):
-            page = self._page_of_edge(limits, newest_first=functions <= _OF_NEWEST)
+        if is_one_page and functions <= _OF_NEWEST | _OF_OLDEST:
+            page = self._page_of_edges(limits, functions)
         else:
             page = self._page_of_summaries(limits, most_bins) or self._page_of_stretch(limits, most_bins)
         text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
@@ -130,24 +152,36 @@ class _PageAggregator:
             filled = FilledBins(bins)
             fill([filled])
             bins = replace(bins, filled=filled.numbers())
-        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        tables = _tables_for(self._functions, bins)
         fill([*tables.values()])
         if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
             tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
             fill([tables[key] for key in rounded])
-        return self._page_of(tables, bins, extent)
+        return self._page_of([tables], bins, extent)
 
-    def _page_of_edge(self, limits: PageLimits, *, newest_first: bool) -> DevicePage:
-        """Read from one end of the times on, until each group has a point of each column that its devices have."""
+    # ---- from the ends of the range
+
+    def _page_of_edges(self, limits: PageLimits, functions: AbstractSet[PartialFunction]) -> DevicePage:
+        bins = Bins(self._group_of, len(self._group_starts), 1)
+        # Without any function, the newest end tells which groups have rows.
+        ends = [of_end for of_end in (_OF_NEWEST, _OF_OLDEST) if of_end & functions] or [_OF_NEWEST]
+        sources = [self._search_edge(of_end, bins, self._scan.last, limits) for of_end in ends]
+        return self._page_of(sources, bins, _Extent(len(self._scan.devices), Grid(1)))
+
+    def _search_edge(self, of_end: AbstractSet[PartialFunction], bins: Bins, last: int, limits: PageLimits) -> _Tables:
+        """Compute some functions of one end of the times up to `last`.
+
+        It reads from that end on, until each group has a row, and a point of each wanted column that its devices have.
+        """
+        functions = {key: wanted & of_end for key, wanted in self._functions.items() if wanted & of_end or key == ROW}
+        tables = _tables_for(functions, bins)
         columns = self._pages.columns
         kind_of = columns.kind_of[self._pages.in_request]
         kinds = [{ROW, *keys} for keys in columns.chosen]
-        is_in_kind = {key: np.array([key in kind for kind in kinds]) for key in self._functions}
-        bins = Bins(self._group_of, len(self._group_starts), 1)
-        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
-        lacking = {key: is_in_kind[key][kind_of] for key in tables}
+        is_in_page = self._group_of < bins.group_count
+        lacking = {key: np.array([key in kind for kind in kinds])[kind_of] & is_in_page for key in tables}
         spans = self._reader.spans(
-            self._scan.first, self._scan.last, lambda: self._series_of(lacking), newest_first=newest_first
+            self._scan.first, last, lambda: self._series_of(lacking), newest_first=of_end <= _OF_NEWEST
         )
         for span in spans:
             self._pages.check()
@@ -155,10 +189,10 @@ class _PageAggregator:
             places = np.flatnonzero(reduce(or_, lacking.values()))
             self._fill(self._parts(span, places), Grid(1), limits, unfinished)
             for table in unfinished:
-                lacking[table.key] &= (table.count == 0)[self._group_of]
+                lacking[table.key][places] &= table.count[self._group_of[places]] == 0
             if not any(lacking[table.key].any() for table in unfinished):
                 break
-        return self._page_of(tables, bins, _Extent(len(self._scan.devices), Grid(1)))
+        return tables
 
     def _series_of(self, lacking: Mapping[ColumnKey, Mask]) -> SeriesTable:
         """The series that decide the results of some columns and devices. A condition needs whole rows."""
@@ -183,11 +217,11 @@ class _PageAggregator:
 
     def _suits_summaries(self) -> bool:
         timeline, aggregation = self._reader.timeline, self._aggregation
+        hour = hour_length(timeline.files.settings)
         return (
             self._filter is None
             and timeline.is_long(self._scan.first, self._scan.last)
-            and windows_suit_hours(aggregation.width, aggregation.origin, hour_length(timeline.files.settings))
-            and all(hours_have(key[1], list(partials_for(own))) for key, own in self._functions.items())
+            and suits_summaries(self._functions, aggregation.width, aggregation.origin, hour)
         )
 
     def _summarized_page(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
@@ -203,7 +237,7 @@ class _PageAggregator:
             # The page may turn out to be useless, so it must not cost more than the one that replaces it.
             last = min(last, summaries[0].index.last)
         bins = Bins(self._group_of, group_count, grid.count)
-        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        tables = _tables_for(_without_edge_values(self._functions), bins)
         places = np.flatnonzero(self._group_of < group_count)
 
         def add_files(stretch: Stretch) -> None:
@@ -217,7 +251,9 @@ class _PageAggregator:
             return None
         device_count = int(np.append(self._group_starts, len(self._scan.devices))[group_count])
         has_more = last < self._scan.last and reader.first_stored_time(last + 1, self._scan.last) is not None
-        page = self._page_of(tables, bins, _Extent(device_count, grid, last + 1 if has_more else None))
+        edge_values = sorted(_EDGE_VALUES.intersection(each.function for each in self._partials))
+        edges = [self._search_edge({function}, bins, last, limits) for function in edge_values]
+        page = self._page_of([tables, *edges], bins, _Extent(device_count, grid, last + 1 if has_more else None))
         # A point of a wrong clock can lie countless windows before the next row of its block or file. Only the rows
         # tell where such a gap ends, so a page from the files must skip it.
         is_in_gap = has_more and not len(page.times) and not self._any_file_ends_in(first, last)
@@ -311,7 +347,10 @@ class _PageAggregator:
                 PartAggregator(merged, merged_parts, self._read_columns, check).fill(tables, grid)
             parts = parts[~is_shared]
         row_rule = self._pages.columns.row_rule
-        PartAggregator(reader, parts, self._read_columns, check, row_rule, self._filter).fill(tables, grid)
+        aggregator = PartAggregator(
+            reader, parts, self._read_columns, check, row_rule, self._filter, exact_rows=bool(self._functions[ROW])
+        )
+        aggregator.fill(tables, grid)
 
     def _rows_of(self, page: DevicePage) -> DeviceRows:
         """The rows of a page with its devices sorted, as a reader needs them."""
@@ -324,9 +363,9 @@ class _PageAggregator:
         columns = {key: column.where(rows) for key, column in page.columns.items()}
         return DeviceRows(names, counts.cumsum(dtype=ENDS), page.times[rows], columns)
 
-    def _page_of(self, tables: dict[ColumnKey, GroupTable], bins: Bins, extent: _Extent) -> DevicePage:
-        """The first device of each group gets its rows."""
-        (places,) = tables[ROW].count.nonzero()
+    def _page_of(self, sources: Sequence[_Tables], bins: Bins, extent: _Extent) -> DevicePage:
+        """The first device of each group gets its rows. Each function has a table in one of the sources."""
+        (places,) = sources[0][ROW].count.nonzero()
         groups, numbers = bins.groups_and_windows(places)
         counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
         windows = extent.grid.windows
@@ -337,5 +376,10 @@ class _PageAggregator:
         else:
             # The ends of the range may be open, and no calendar has such times.
             times = np.full(len(places), min(max(0, self._scan.first), self._scan.last))
-        columns = {each.column: tables[each.series or ROW].column(each.function, places) for each in self._partials}
+        tables = [table for source in sources for table in source.values()]
+        table_of = {(table.key, function): table for table in tables for function in table.functions}
+        columns = {
+            each.column: table_of[each.series or ROW, each.function].column(each.function, places)
+            for each in self._partials
+        }
         return DevicePage(counts, times, columns, extent.resume)

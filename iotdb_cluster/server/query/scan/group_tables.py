@@ -89,6 +89,7 @@ class GroupTable:
         self, key: ColumnKey, functions: Collection[PartialFunction], bins: Bins, *, splits_integers: bool = False
     ) -> None:
         self.key = key
+        self.functions = functions
         self.needs_times = not _WITH_TIMES.isdisjoint(functions)
         self.may_have_rounded = False
         self.count = np.zeros(len(bins), np.int64)

@@ -69,6 +69,7 @@ class PartAggregator:
     """Aggregates so many columns of some parts. `check` is called between chunks, and may stop the query.
 
     With a filter, and for a count of rows, no part may share rows with another one.
+    Without `exact_rows`, the table of the rows only learns which windows have some, and not their number or times.
     """
 
     def __init__(
@@ -79,6 +80,8 @@ class PartAggregator:
         check: Callable[[], None],
         row_rule: RowRule = _ALL_ROWS,
         row_filter: RowFilter | None = None,
+        *,
+        exact_rows: bool = True,
     ) -> None:
         self._reader = reader
         self._parts = parts
@@ -86,6 +89,7 @@ class PartAggregator:
         self._check = check
         self._row_rule = row_rule
         self._filter = row_filter
+        self._exact_rows = exact_rows
         self._are_hours_kept: bool | None = None
 
     def fill(self, tables: Sequence[RunTable], grid: Grid) -> None:
@@ -171,7 +175,7 @@ class PartAggregator:
         if chunk.parts[:, FIRST].min() < grid.first or grid.last < chunk.parts[:, LAST].max():
             return self._computed(chunk, grid, tables)
         kept = self._reader.cache
-        keys = [(key, grid.phase, each.key, each.partials, each.needs_times) for each in tables]
+        keys = [(key, grid.phase, each.key, each.partials, each.needs_times, self._exact_rows) for each in tables]
         found: list[_Runs | None] = [kept.get(key) for key in keys]
         missing = [at for at, runs in enumerate(found) if runs is None]
         if missing:
@@ -187,24 +191,32 @@ class PartAggregator:
             runs = runs.only(self._filter.passing_rows(self._reader, chunk))
         if runs is None:
             return [_NO_RUNS] * len(tables)
-        return [
+        stored = [table for table in tables if table.key != ROW]
+        of_columns = [
             _NO_RUNS if column is None else runs.of_column(column, table.partials, with_times=table.needs_times)
-            for table, column in zip(tables, self._columns(chunk, tables), strict=True)
+            for table, column in zip(stored, self._columns(chunk, stored), strict=True)
         ]
+        remaining = iter(of_columns)
+        return [
+            self._of_rows(chunk, runs, table, of_columns) if table.key == ROW else next(remaining) for table in tables
+        ]
+
+    def _of_rows(self, chunk: Chunk, runs: "_RowRuns", table: RunTable, of_columns: Sequence[_Runs]) -> _Runs:
+        """The runs of the rows that exist. Finding these may cost all columns of the devices, so it comes last."""
+        has_points_in_all = any(len(of_column.windows) == len(runs) for of_column in of_columns)
+        # A row that passes a filter has a value, so it exists.
+        takes_all = self._filter is not None or (has_points_in_all and not self._exact_rows)
+        exists = None if takes_all else existing_rows(self._reader, chunk, self._row_rule)
+        return runs.of_column(Column(_NOTHING, exists), table.partials, with_times=table.needs_times)
 
     def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
         """The visible cells of each table. Values are left out if the table needs only their number and times."""
         source = chunk.source
-        stored = [each for each in tables if each.key != ROW]
-        read = [each.key for each in stored if each.partials or not source.is_filled(chunk.parts, each.key)]
+        read = [each.key for each in tables if each.partials or not source.is_filled(chunk.parts, each.key)]
         decoded = source.columns(chunk.number, read, keep=self._fits_cache) if read else []
         columns = dict(zip(read, decoded, strict=True))
-        masks = self._reader.hidden(chunk, [each.key for each in stored])
+        masks = self._reader.hidden(chunk, [each.key for each in tables])
         for table in tables:
-            if table.key == ROW:
-                # A row that passes a filter has a value, so it exists.
-                yield Column(_NOTHING, None if self._filter else existing_rows(self._reader, chunk, self._row_rule))
-                continue
             column = columns.get(table.key, Column(_NOTHING))
             hidden = next(masks)
             yield None if column is None else column.without(hidden)
@@ -237,6 +249,9 @@ class _RowRuns:
         span = slice(low, int(ends.max()))
         self._taken = span if rows is None else rows[span]
         self._runs = Runs(begins - low, ends - low)
+
+    def __len__(self) -> int:
+        return len(self._windows)
 
     def only(self, kept: Positions) -> "_RowRuns | None":
         """The runs with only the rows at some ascending positions. None if no run is left."""

@@ -1,6 +1,7 @@
 """Opens series: in a store of this node, or by calls to another member of their data group."""
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import closing
 from functools import partial
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -19,6 +20,7 @@ from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node
@@ -169,9 +171,15 @@ class Sources:
             raise
         return found
 
-    def has_summaries(self, series: KnownSeries, first: int, last: int) -> bool:
-        """True if summaries of this node may answer for a series between two times."""
-        return self._member(series.group).store.has_summaries(split_series(series.path)[0], first, last)
+    def summary_hour(self, series: KnownSeries, first: int, last: int) -> int | None:
+        """The length of an hour in the summaries of this node. None if they cannot answer for a series in a range."""
+        store = self._member(series.group).store
+        device = split_series(series.path)[0]
+        readers = store.open_devices([device], 1) if store.has_summaries(device, first, last) else []
+        if not readers:
+            return None
+        with closing(readers[0]) as reader:
+            return hour_length(reader.timeline.files.settings)
 
     def can_search_last_points(self, group: GroupId) -> bool:
         return self.is_local(group) or supports(self.node.cluster.state.format, Feature.DEVICE_SCANS)

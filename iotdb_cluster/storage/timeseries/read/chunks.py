@@ -1,7 +1,7 @@
 """Files and blocks in memory as sources of chunks: rows of many devices that are read together."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise, repeat
 from operator import eq
@@ -130,6 +130,17 @@ class FileSource:
     def is_empty(self, parts: Positions, key: ColumnKey) -> bool:
         """True if no row of these parts has a value of a column."""
         return self._fills(parts, key) <= {Fill.NONE}
+
+    def is_filled_without(self, parts: Positions, measurements: Container[str]) -> Mask:
+        """True for the parts in which some other measurement than these has a value in each row."""
+        index = self.reader.index
+
+        def has_full_column(pattern: str) -> bool:
+            full = (name for (name, _), fill in zip(index.keys, pattern, strict=True) if fill == Fill.ALL)
+            return Fill.ALL in pattern and any(name not in measurements for name in full)
+
+        fills, fill_of = np.unique(index.parts.fill[parts[:, NUMBER]], return_inverse=True)
+        return np.array([has_full_column(index.fills[fill]) for fill in fills.tolist()], np.bool_)[fill_of]
 
     def _fills(self, parts: Positions, key: ColumnKey) -> set[str]:
         index = self.reader.index

@@ -3,7 +3,7 @@
 Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
 """
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterator, Sequence
 from dataclasses import replace
 from hashlib import blake2b
 from itertools import pairwise, repeat
@@ -40,7 +40,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     searched,
 )
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
-from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, deletion_lookup
+from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits, deletion_lookup
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
@@ -73,6 +73,8 @@ class DatabaseReader:
         self._access = access
         self._deletions = view.deletions
         self.lookup = deletion_lookup(self.devices, view.deletions)
+        self._is_unread: Mask | None = None
+        """True for each measurement of `lookup` whose values the caller does not use. None if there is none."""
         self._files: list[FileSource] = []
         """The files of the last table of parts."""
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
@@ -96,6 +98,11 @@ class DatabaseReader:
         if action is not None:
             action()
 
+    def restrict_to(self, measurements: Container[str]) -> None:
+        """Promise to use only the values of these measurements. Deleted values of others may then stay visible."""
+        is_unread = [name != WILDCARD and name not in measurements for name in self.lookup.measurements]
+        self._is_unread = np.array(is_unread) if any(is_unread) else None
+
     def over(self, rows: DeviceRows) -> "DatabaseReader":
         """A reader of the same devices that has only these rows, which are merged already."""
         view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
@@ -112,8 +119,31 @@ class DatabaseReader:
     def spans(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[Stretch]:
         """Like `walk`, for a search that mostly ends early. Each span meets about twice as many new sources."""
         for stretch in self.walk(first, last, wanted, newest_first=newest_first):
-            for span in _growing_spans(stretch, self._blocks, newest_first=newest_first):
-                yield stretch.narrowed(*span)
+            needed = stretch._replace(files=()) if self._is_deleted(stretch, wanted) else stretch
+            for span in _growing_spans(needed, self._blocks, newest_first=newest_first):
+                yield needed.narrowed(*span)
+
+    def _is_deleted(self, stretch: Stretch, wanted: Wanted) -> bool:
+        """True if each wanted series has a deletion that hides all its points in the files of a stretch."""
+        if not stretch.files or not self.lookup.has_any_between(stretch.first, stretch.last):
+            return False
+        first = max(stretch.first, min(file.min_time for file in stretch.files))
+        last = min(stretch.last, max(file.max_time for file in stretch.files))
+        # A file that has applied a deletion may have newer points at its times.
+        clean = max(file.clean for file in stretch.files)
+        deleted: set[tuple[str, str]] = set()
+        for hits in self.lookup.hits_of_devices(clean, first, last, np.arange(len(self.devices))):
+            whole = hits.where((hits.since <= first) & (hits.until >= last))
+            devices = map(self.devices.__getitem__, whole.places.tolist())
+            names = map(self.lookup.measurements.__getitem__, whole.measurements.tolist())
+            deleted.update(zip(devices, names, strict=True))
+        if not deleted:
+            return False
+        series = wanted()
+        return all(
+            (series.devices[device], series.keys[key][0]) in deleted or (series.devices[device], WILDCARD) in deleted
+            for device, key in zip(series.device_of, series.key_of, strict=True)
+        )
 
     def rows_of(self, places: Positions | None = None) -> SeriesTable:
         """For a walk that wants all rows of the devices at some positions, or of all devices."""
@@ -204,11 +234,27 @@ class DatabaseReader:
         parts[:, SOURCE] = number
         parts[:, DEVICE] = places[parts[:, DEVICE]]
         removed = []
-        for hits in self.lookup.hits(source, parts):
+        for hits in self._relevant_hits(source, parts):
             parts[hits.places, WHOLE] = 0
             has_all_times = (hits.since <= parts[hits.places, FIRST]) & (hits.until >= parts[hits.places, LAST])
             removed.append(hits.places[has_all_times & (hits.measurements == ALL_MEASUREMENTS)])
         return np.delete(parts, np.concatenate(removed), axis=0) if removed else parts
+
+    def _relevant_hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
+        """The deletions that meet some parts. That of an unread series matters only if it may remove rows."""
+        batches = self.lookup.hits(source, parts)
+        is_unread = self._is_unread
+        if is_unread is None:
+            return batches
+        keeps_rows = self._keeps_rows(source, parts)
+        return (hits.where(~(is_unread[hits.measurements] & keeps_rows[hits.places])) for hits in batches)
+
+    def _keeps_rows(self, source: Source, parts: Positions) -> Mask:
+        """True for the parts whose index proves that deletions of single series leave a value in each row."""
+        deleted = self.lookup.single_measurements(self.lookup.hits(source, parts))
+        if deleted and isinstance(source, FileSource):
+            return source.is_filled_without(parts, deleted)
+        return np.full(len(parts), not deleted)
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
         """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
@@ -299,7 +345,7 @@ class DatabaseReader:
         if is_untouched.all():
             return is_untouched
         is_untouched = ~self._is_covered(parts)
-        for hits in self.lookup.hits(source, parts):
+        for hits in self._relevant_hits(source, parts):
             is_untouched[hits.places] = False
         return is_untouched
 
@@ -355,11 +401,12 @@ class DatabaseReader:
     def _may_hide(self) -> bool:
         return bool(self._deletions) or len(self._covered) > 0
 
-    def has_deleted_series(self, chunk: Chunk) -> bool:
-        """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
-        return any(
-            (hits.measurements != ALL_MEASUREMENTS).any() for hits in self.lookup.hits(chunk.source, chunk.parts)
-        )
+    def may_have_empty_rows(self, chunk: Chunk) -> bool:
+        """True if deletions of single series may have taken all values of some rows of a chunk."""
+        if not self._deletions:
+            return False
+        unproven = chunk.parts[~self._keeps_rows(chunk.source, chunk.parts)]
+        return bool(self.lookup.single_measurements(self.lookup.hits(chunk.source, unproven)))
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
         """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""

@@ -4,19 +4,19 @@ Deletions with the same devices share a *device set*. One table lists the sets o
 deletions of each set. So the size is a sum, not a product: few patterns match a device, however often they are deleted.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices
-from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, Source
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS, Source
 from iotdb_cluster.types.paths import WILDCARD
 
 ALL_MEASUREMENTS = 0
@@ -36,6 +36,9 @@ class Hits(NamedTuple):
     measurements: Positions
     """The position of the deleted measurement in `DeletionLookup.measurements`."""
     numbers: Positions
+
+    def where(self, is_kept: Mask) -> "Hits":
+        return Hits(*(column[is_kept] for column in self))
 
 
 class DeletionLookup:
@@ -66,6 +69,18 @@ class DeletionLookup:
     def hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
         """The deletions that meet some parts of a source between their `FIRST` and `LAST`, usually in one batch."""
         return self.hits_after(source.clean, source.min_time, source.max_time, parts)
+
+    def hits_of_devices(self, clean: int, first: int, last: int, devices: Positions) -> Iterator[Hits]:
+        """Like `hits_after`, as if each of these devices had one part from `first` to `last`."""
+        parts = np.zeros((len(devices), NO_PARTS.shape[1]), np.int64)
+        parts[:, DEVICE] = devices
+        parts[:, FIRST], parts[:, LAST] = first, last
+        return self.hits_after(clean, first, last, parts)
+
+    def single_measurements(self, batches: Iterable[Hits]) -> set[str]:
+        """The measurements that some hits delete by name."""
+        numbers = {number for hits in batches for number in np.unique(hits.measurements).tolist()}
+        return {self.measurements[number] for number in numbers - {ALL_MEASUREMENTS}}
 
     def hits_after(self, clean: int, first: int, last: int, parts: Positions) -> Iterator[Hits]:
         """Like `hits`, for the deletions after the number `clean`, and for parts that lie between two times."""

@@ -17,6 +17,7 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import blank
 from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, between
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.edge_rows import with_edge_rows
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices
 from iotdb_cluster.storage.timeseries.read.page_extent import page_extent
@@ -68,8 +69,13 @@ class DeviceScanner:
             if len(readers) > 1:
                 # The caller still knows a database that has been replaced by several. It must route the scan again.
                 raise SlotMoving(f"the devices of a scan lie in {readers[0].database} and {readers[1].database}")
-            # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
-            yield PageReader(self.scan, readers[0], self._columns(), self.check) if readers else None
+            yield self._page_reader(readers[0]) if readers else None
+
+    def _page_reader(self, reader: DatabaseReader) -> PageReader:
+        # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
+        columns = self._columns()
+        reader.restrict_to(columns.used_measurements())
+        return PageReader(self.scan, reader, columns, self.check)
 
     def _columns(self) -> ScanColumns:
         return ScanColumns(self.scan, self.kinds_of(tuple(self.scan.devices)))

@@ -56,6 +56,11 @@ class ScanColumns:
             known |= new
         return 1 + added.cumsum()
 
+    def used_measurements(self) -> set[str]:
+        """The measurements whose values the scan uses. With grants on single series, all of these decide on rows."""
+        of_kinds = self.chosen if self.row_rule.are_all else self.readable
+        return {name for keys in (*of_kinds, self.tested) for name, _ in keys}
+
     def series(self, devices: Positions, of_kinds: Sequence[Sequence[ColumnKey]]) -> SeriesTable:
         """The series of the devices at some positions, given the columns of each kind. The keys are sorted."""
         kinds, kind_of = np.unique(self.kind_of[devices], return_inverse=True)

@@ -74,10 +74,12 @@ def stretches_of(
 def file_segments(view: SeriesView, access: FileAccess, stretch: Stretch) -> Iterator[Segment]:
     """The parts of the files of a stretch in which the series has points, each with the times of it that count."""
     for age, file in enumerate(stretch.files):
+        spans = spans_left(view.deletions, file.clean, stretch.first, stretch.last)
+        if not meets(spans, file.min_time, file.max_time):
+            continue
         index = access.index_of(file).for_device(view.device)
         if _has_series(view, index):
             reader = _reader_of(view, access, file, index)
-            spans = spans_left(view.deletions, file.clean, stretch.first, stretch.last)
             for (low, high), part in product(spans, _parts_with_values(view, index)):
                 if part.max_time >= low and part.min_time <= high:
                     whole = WholePart(reader, part, view.measurement)
@@ -111,11 +113,14 @@ def _last_of_stretch(view: SeriesView, access: FileAccess, stretch: Stretch) -> 
 
 
 def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: int, last: int) -> Point | None:
+    spans = spans_left(view.deletions, file.clean, first, last)
+    if not meets(spans, file.min_time, file.max_time):
+        return None
     index = access.index_of(file).for_device(view.device)
     if not _has_series(view, index):
         return None
     reader = _reader_of(view, access, file, index)
-    for span in reversed(spans_left(view.deletions, file.clean, first, last)):
+    for span in reversed(spans):
         point = _last_in_span(reader, _parts_with_values(view, index), view, span)
         if point is not None:
             return point

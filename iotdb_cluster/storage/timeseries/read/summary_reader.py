@@ -16,7 +16,6 @@ from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_n
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
-from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NO_PARTS
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits
 from iotdb_cluster.storage.timeseries.read.page_reader import PageReader
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch
@@ -45,6 +44,7 @@ class _WantedSeries:
     def __init__(self, pages: PageReader, table: SeriesTable, places: Positions) -> None:
         self.table = table
         self.devices: Positions = places[table.device_of]
+        self._device_count = len(pages.reader.devices)
         self._widened = pages.reader.widened
         self._last_matches: tuple[tuple[bytes, int], _Matches] | None = None
         """Consecutive summaries mostly have the same series."""
@@ -68,6 +68,17 @@ class _WantedSeries:
         needs_doubles = (types == DataType.DOUBLE) & ~np.isin(stored_types, list(DECIMALS))
         wanted = wanted[is_own]
         return _Matches(numbers[is_own], wanted, needs_doubles[is_own], bool((wanted[1:] == wanted[:-1]).any()))
+
+    def most_points(self, summary: Summary, is_counted: Sequence[bool]) -> Positions:
+        """For each device of the reader, the points of its longest stored series. `is_counted` chooses the keys."""
+        matches = self.matches_in(summary)
+        device_of = np.empty(summary.index.series_count, np.int64)
+        device_of[matches.numbers] = self.devices[matches.wanted]
+        is_kept = np.array(is_counted, np.bool_)[self.table.key_of[matches.wanted]]
+        totals = summary.runs(matches.numbers[is_kept])
+        counts = np.zeros(self._device_count, np.int64)
+        np.maximum.at(counts, device_of[totals.runs], totals.counts)
+        return counts
 
     def named(self, measurement: str) -> Mask:
         found: Mask = np.array([name == measurement for name, _ in self.table.keys], np.bool_)[self.table.key_of]
@@ -135,7 +146,7 @@ class SummaryReader:
         index = summary.index
         deletions = _Deletions(self._pages, self._places, summary)
         # A row exists as long as one readable series has a value in it.
-        make_rows = deletions.has_single_series or not self._pages.columns.row_rule.are_all
+        make_rows = not (self._pages.columns.row_rule.are_all and self._keeps_rows(summary, deletions))
         if self._counts_rows and (make_rows or not index.counts_rows):
             return None
         series = self._readable if make_rows else self._chosen_with_rows
@@ -146,6 +157,23 @@ class SummaryReader:
         unknown += self._coverage.outdated.get(summary, ())
         unknown += self._hours_in_memory(index.first, index.last, index.hour_length)
         return VisibleSummary(summary, unknown, series, matches, is_deleted, make_rows)
+
+    def _keeps_rows(self, summary: Summary, deletions: "_Deletions") -> bool:
+        """True if deletions of single series remove no row, because another series has a point in each one."""
+        deleted = deletions.single_measurements
+        if not deleted:
+            return True
+        if not summary.index.counts_rows:
+            return False
+        devices = deletions.devices_with_single_series
+        chosen = self._chosen_with_rows
+        rows = chosen.most_points(summary, [key == ROW for key in chosen.table.keys])[devices]
+
+        def has_full_series(series: _WantedSeries) -> bool:
+            is_intact = [key != ROW and key[0] not in deleted for key in series.table.keys]
+            return np.array_equal(rows, series.most_points(summary, is_intact)[devices])
+
+        return has_full_series(chosen) or has_full_series(self._readable)
 
     def walk(self, first: int, last: int) -> Iterator[Stretch]:
         """The stretches of data files for times at which no summary answers."""
@@ -194,15 +222,17 @@ class _Deletions:
         if not reader.lookup.has_any_between(*self._times):
             return
         cleans = [file.clean for file in reader.timeline.files.between(*self._times)]
-        parts = np.zeros((len(places), NO_PARTS.shape[1]), np.int64)
-        parts[:, DEVICE] = places
-        parts[:, FIRST], parts[:, LAST] = self._times
-        self._hits = list(reader.lookup.hits_after(min(cleans, default=0), *self._times, parts))
+        self._hits = list(reader.lookup.hits_of_devices(min(cleans, default=0), *self._times, places))
         self._last_clean = max(cleans, default=0)
 
     @property
-    def has_single_series(self) -> bool:
-        return any((hits.measurements != ALL_MEASUREMENTS).any() for hits in self._hits)
+    def single_measurements(self) -> set[str]:
+        return self._reader.lookup.single_measurements(self._hits)
+
+    @property
+    def devices_with_single_series(self) -> Positions:
+        """The devices of which single series are deleted. There must be some."""
+        return np.concatenate([self._places[hits.places[hits.measurements != ALL_MEASUREMENTS]] for hits in self._hits])
 
     def effects_on(self, series: _WantedSeries) -> tuple[Mask, list[Span]]:
         """True for the series that have lost all their points here, and the spans in which others may have lost some.

@@ -38,7 +38,7 @@ def visible_columns(
 
 def existing_rows(reader: DatabaseReader, chunk: Chunk, rule: RowRule) -> Mask | None:
     """True for the rows of a chunk that exist; None if all do. A replaced row may count here or in the newer source."""
-    if rule.are_all and not reader.has_deleted_series(chunk):
+    if rule.are_all and not reader.may_have_empty_rows(chunk):
         (hidden,) = reader.hidden(chunk, [ROW])
         return None if hidden is None else ~hidden
     exists = np.zeros(len(chunk.source.times(chunk.number)), np.bool_)
