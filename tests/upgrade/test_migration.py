@@ -13,6 +13,7 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
@@ -158,3 +159,9 @@ def test_names_that_would_lose_or_mix_points_are_refused_with_a_way_out(plans, c
 def test_names_in_stored_form_are_no_sign_of_format_1():
     plans = [created("root.a.d.`x.y`"), created("root.a.d.two words"), DeletePlan(9, "root.a.*.`x.y`")]
     assert not has_format_1({}, log_with(*plans))
+
+
+def test_converted_files_describe_themselves_when_their_catalog_is_lost(disk):
+    files = list(opened(disk).data_files())
+    found = [describe_file(disk, directory_of(disk), file.directory_path) for file in files]
+    assert files and [file.digest for file in files] == [each.file.digest for each in found]

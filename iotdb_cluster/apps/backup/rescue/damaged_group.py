@@ -1,22 +1,27 @@
 """Saves what is left of a data group that has no undamaged replica, and says what each damaged file has cost."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
+from iotdb_cluster.apps.backup.rescue.damaged_catalog import CatalogRescue, RootState
 from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta
 from iotdb_cluster.apps.backup.rescue.directory import NodeDirectory
-from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, rows_of_file, timestamp_text
+from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, timestamp_text
 from iotdb_cluster.apps.backup.rescue.footers import with_series_of_files
 from iotdb_cluster.apps.backup.rescue.lenient_replay import LenientReplay
 from iotdb_cluster.apps.backup.rescue.logged_writes import written_times
 from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
 from iotdb_cluster.cluster.controllers.startup.group_maker import BOOTSTRAP_ID, last_dropped, store_directory
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.protocol.payloads.moves import install_in, read_step
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, damaged_files, data_files_in, without_files
-from iotdb_cluster.storage.timeseries.jobs.found_files import FoundFile, describe_file, manifest_of
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest, save_manifest
-from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, decode_schema, load_schema
+from iotdb_cluster.storage.timeseries.parquet.manifest import (
+    DatabaseContent,
+    Manifest,
+    save_manifest,
+)
+from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, decode_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.entries import Entry
@@ -50,58 +55,63 @@ class GroupRescue:
         manifest = self._mended_manifest()
         save_manifest(self._scratch, self._copy, manifest)
         self._is_exact &= self._meta.has_first_table or bool(manifest.context)
+        self._is_exact &= manifest.covered.index >= last_dropped(self._log.snapshot)
         covered = max(manifest.covered, BOOTSTRAP_ID)
         copy = StoreCopy(self._scratch, self._copy, self._header, self._meta.state)
+        last_flush = self._last_flush(manifest)
         manifest = self._replay(copy, covered)
-        self._report_log(covered, manifest)
+        self._report_log(covered, last_flush, manifest)
         slots = copy.slots.states if self._is_exact else None
         return ReplayedGroup(self._source.node, self._source.disk.root, self._copy, slots, manifest)
 
     # -- the files
 
     def _mended_manifest(self) -> Manifest:
-        disk = self._source.disk
-        try:
-            manifest = self._stored_manifest()
-        except Corruption as damage:
-            self._note_damage(damage)
-            return self._manifest_from_footers()
-        manifest = without_files(manifest, set(self._lost_files(manifest)))
-        try:
-            load_schema(disk, self._original, manifest.schema)
-        except Corruption as damage:
-            self._note_damage(damage)
+        catalog = CatalogRescue(self._source.disk, self._original, self._meta.state.precision, self._findings)
+        manifest, root, schema = catalog.run(self._log.snapshot, self._installs())
+        if root is not RootState.INTACT:
+            return self._without_root(manifest, root)
+        if schema is None:
             self._report_schema(manifest)
             self._is_exact = False
             return self._with_series(manifest, SchemaTree())
         return manifest
 
-    def _stored_manifest(self) -> Manifest:
-        """Raises `Corruption`. A damaged log may no longer show that there was a manifest, but data files do."""
-        disk = self._source.disk
-        path = f"{self._original}/{MANIFEST_FILE}"
-        if not disk.exists(path) and data_files_in(disk, self._original):
-            raise Corruption(path, 0, "the file is missing")
-        return current_manifest(disk, self._original, last_dropped(self._log.snapshot))
+    def _installs(self) -> dict[int, EntryId]:
+        entries = [entry for entry in self._log.entries if install_in(entry.kind, entry.body)]
+        return {read_step(entry.body).move: entry.id for entry in entries}
 
-    def _lost_files(self, manifest: Manifest) -> Iterator[DataFile]:
-        for file, damage in damaged_files(self._source.disk, self._original, manifest):
-            self._note_damage(damage)
-            self._findings.note_lost(rows_of_file(file, self._meta.state.precision))
-            yield file
-
-    def _manifest_from_footers(self) -> Manifest:
-        """The files may cover more than the log has dropped. Applying those entries again leads to the same points."""
+    def _without_root(self, manifest: Manifest, root: RootState) -> Manifest:
+        """Complete a manifest whose newest files are known only by their footers."""
         self._is_exact = False
         tree = self._unverified_schema()
-        manifest = manifest_of(self._readable_files(), tree.databases, self._log.snapshot)
-        self._findings.note_uncertain(
-            f"deleted or expired points and deleted series may return in {self._databases(manifest)}, because the "
-            "manifest listed the deletions. In data that has moved between nodes, overwritten values may return, too"
-        )
+        known = {database.path: database for database in manifest.databases}
+        databases = [known.get(path, DatabaseContent(path)) for path in sorted({*known, *tree.databases})]
+        manifest = replace(manifest, databases=tuple(databases))
+        self._report_root(manifest, root)
         if not tree.databases:
             self._report_schema(manifest)
-        return self._with_series(manifest, tree)
+        # The files may cover more than the log has dropped. Applying those entries again leads to the same points.
+        return self._with_series(replace(manifest, covered=self._log.snapshot), tree)
+
+    def _report_root(self, manifest: Manifest, root: RootState) -> None:
+        databases = self._databases(manifest)
+        reason = "listed the deletions" if root is RootState.LOST else "lacks the latest deletions"
+        self._findings.note_uncertain(
+            f"deleted or expired points and deleted series may return in {databases}, because the "
+            f"manifest {reason}. In data that has moved between nodes, overwritten values may return, too"
+        )
+        if root is RootState.OUTDATED:
+            self._findings.note_uncertain(
+                f"the manifest is older than some data files. If the directory was copied while its node ran, "
+                f"other files of {databases} may be missing"
+            )
+        # A flush without points leaves no file, so this gap is no proof of a loss.
+        if manifest.covered.index < last_dropped(self._log.snapshot):
+            self._findings.note_uncertain(
+                f"writes and other changes in {databases} may be missing after {self._last_flush(manifest)}, because "
+                f"the files end at entry {manifest.covered.index}, and the log begins after {self._log.snapshot.index}"
+            )
 
     def _with_series(self, manifest: Manifest, tree: SchemaTree) -> Manifest:
         mended = with_series_of_files(self._scratch, self._copy, manifest, tree)
@@ -113,14 +123,6 @@ class GroupRescue:
             self._findings.note_uncertain(
                 f"the type of {_some(series)} has changed. The points of the earlier type count as deleted"
             )
-
-    def _readable_files(self) -> Iterator[FoundFile]:
-        for path in data_files_in(self._source.disk, self._original):
-            try:
-                yield describe_file(self._source.disk, self._original, path)
-            except Corruption as damage:
-                self._note_damage(damage)
-                self._findings.note_lost(f"the rows of {path}. Values that they had overwritten may return")
 
     def _unverified_schema(self) -> SchemaTree:
         """The newest schema file, whose checksum was in the manifest. It is empty if none can be read."""
@@ -168,25 +170,32 @@ class GroupRescue:
             )
         return manifest
 
-    def _report_log(self, covered: EntryId, manifest: Manifest) -> None:
+    def _report_log(self, covered: EntryId, last_flush: str, manifest: Manifest) -> None:
         entries = self._log.after(covered)
         databases = self._databases(manifest)
         effect = "Values that they had deleted or overwritten may return, and series may lack their tags"
         if lost := self._log.lost_after(covered):
             before_gap = [entry for index, entry in enumerate(entries, covered.index + 1) if entry.index == index]
-            since = self._moment_after(before_gap)
+            since = self._moment_after(before_gap) or last_flush
             self._findings.note_lost(f"{lost} of the writes and other changes in {databases} after {since}. {effect}")
         if self._log.may_lack_end:
-            since = self._moment_after(entries)
+            since = self._moment_after(entries) or last_flush
             self._findings.note_uncertain(
                 f"writes and other changes in {databases} may be missing after {since}. {effect}"
             )
 
-    def _moment_after(self, entries: Sequence[Entry]) -> str:
+    def _moment_after(self, entries: Sequence[Entry]) -> str | None:
         """Entries have no time of day. But most points are written at about the time that they name."""
         for time in written_times(reversed(entries)):
             return f"the write of the timestamp {timestamp_text(time, self._meta.state.precision)}"
-        return "the last flush"
+        return None
+
+    def _last_flush(self, manifest: Manifest) -> str:
+        if not manifest.files:
+            return "the last flush"
+        newest = max(manifest.files, key=lambda file: (file.version, file.max_time))
+        time = timestamp_text(newest.max_time, self._meta.state.precision)
+        return f"the last flush in the files, which reaches the timestamp {time}"
 
     def _databases(self, manifest: Manifest) -> str:
         """The databases of the group, including those of which nothing is left."""

@@ -40,22 +40,19 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
             tree.add_database(database.path)
         for file in reversed(database.files):
             index = load_index(disk, directory, file)
-            for device, name, data_type in _series_in(index):
+            for device, name, data_type in series_in(index):
                 path = series_path(device, name)
                 series = tree.measurement(device, name)
-                if series is not None and data_type in (
-                    series.data_type,
-                    *former_types(series.data_type, series.props),
-                ):
+                if has_had_type(series, data_type):
                     continue
-                if _is_hidden(opened, (file, index), known_deletions, device, (name, data_type)):
+                if is_hidden(opened, (file, index), known_deletions, device, (name, data_type)):
                     continue
                 if series is None:
                     tree.add_series(database.path, device, (CURRENT_WRITES.new_series(name, data_type),))
                     added.add(path)
                 elif path in added and (widened := _with_both_types(series, data_type)) is not None:
                     tree.replace_series(device, widened)
-                elif path not in of_other_types:
+                elif path not in of_other_types or of_other_types[path].number <= file.clean:
                     buckets = frozenset({bucket_of(device)})
                     of_other_types[path] = Deletion(file.clean + 1, path, GREATEST_TIME, buckets=buckets)
     return replace(
@@ -67,7 +64,11 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
     )
 
 
-def _is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, device: str, key: ColumnKey) -> bool:
+def has_had_type(series: Measurement | None, data_type: DataType) -> bool:
+    return series is not None and data_type in (series.data_type, *former_types(series.data_type, series.props))
+
+
+def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, device: str, key: ColumnKey) -> bool:
     """True if deletions hide all points that a device has in a column. Such points say nothing about its series."""
     file, _ = source
     hiding = hiding_in(file, deletions.for_series(series_path(device, key[0])))
@@ -85,7 +86,7 @@ def _with_both_types(series: Measurement, older: DataType) -> Measurement | None
     return widened_to(series, older) if can_widen(series.data_type, older) else None
 
 
-def _series_in(index: FileIndex) -> Iterator[tuple[str, str, DataType]]:
+def series_in(index: FileIndex) -> Iterator[tuple[str, str, DataType]]:
     for share in shares_of_file(index):
         columns = sorted(share.columns)
         for device in sorted(share.devices):

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
@@ -19,13 +20,47 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.precision import Precision
 
+_FOOTER_ERRORS = (pa.ArrowException, OSError, MalformedInput, KeyError, ValueError, TypeError, AttributeError)
+
+
+class FileOrigin(NamedTuple):
+    """The group that wrote a file, the last entry of its log that it had flushed by then, and the version there.
+
+    A file that was converted from format 1 names none of them.
+    """
+
+    group: str
+    covered: EntryId
+    version: int
+
 
 class FoundFile(NamedTuple):
-    """A data file as it describes itself. At equal times, the point of the file with the greater `order` counts."""
+    """A data file as it describes itself. `is_own` is false if it has moved here from another group."""
 
     file: DataFile
-    order: tuple[bool, int, int]
+    origin: FileOrigin
+    is_own: bool
     precision: Precision
+
+    @property
+    def order(self) -> tuple[bool, int, int]:
+        """At equal times, the point of the file with the greater order counts.
+
+        Versions count within one group. What has moved here is older than what the group has flushed itself.
+        """
+        return self.is_own, self.origin.version, file_number(self.file.name)
+
+
+def read_origin(disk: Disk, path: str) -> FileOrigin:
+    """Raise `Corruption` if the footer of the file has none."""
+    try:
+        texts = pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))).metadata
+        origin = json.loads(texts[ORIGIN_KEY.encode()])
+        covered = EntryId(int(origin.get("covered_term", 0)), int(origin.get("covered_index", 0)))
+        # The first releases wrote no version. Their files are older than all others, and in the order of their names.
+        return FileOrigin(origin.get("group", ""), covered, int(origin.get("version", 0)))
+    except _FOOTER_ERRORS as error:
+        raise Corruption(path, 0, str(error)) from error
 
 
 def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
@@ -38,21 +73,18 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
         parquet = OpenedFile(pa.BufferReader(pa.py_buffer(disk.view(full_path))))
         index = index_in(disk, full_path, checksums.size)
         parquet.scan_contents()
-        origin = json.loads(parquet.metadata.metadata[ORIGIN_KEY.encode()])
-        # The first releases wrote no version. Their files are older than all others, and in the order of their names.
-        version = int(origin.get("version", 0))
-        # Versions count within one group. What has moved here is older than what the group has flushed itself.
-        is_own = origin["group"] == directory.rpartition("/")[2] and file_number(path) > 0
         precision = Precision(parquet.schema_arrow.field("time").type.unit)
-    except (pa.ArrowException, OSError, MalformedInput, KeyError, ValueError, AttributeError) as error:
+    except _FOOTER_ERRORS as error:
         raise Corruption(full_path, 0, str(error)) from error
+    origin = read_origin(disk, full_path)
+    is_own = origin.group == directory.rpartition("/")[2] and file_number(path) > 0
     database, _, name = path.rpartition("/")
     rows = sum(index.row_groups)
     min_time, max_time = int(index.parts.min_time[:].min()), int(index.parts.max_time[:].max())
     file = DataFile(
         name=name,
         database=database,
-        version=version,
+        version=origin.version,
         clean=0,
         rows=rows,
         min_time=min_time,
@@ -61,17 +93,17 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
         digest=checksums.digest(rows, min_time, max_time),
         block_checks=checksums.blocks,
     )
-    return FoundFile(file, (is_own, version, file_number(path)), precision)
+    return FoundFile(file, origin, is_own, precision)
 
 
-def manifest_of(found: Iterable[FoundFile], databases: Iterable[str], covered: EntryId) -> Manifest:
-    """A manifest with these files, without deletions or a schema. `databases` need not have files.
+def manifest_of(found: Iterable[FoundFile], covered: EntryId) -> Manifest:
+    """A manifest with these files, without deletions or a schema.
 
     A crash may have left the sources of a compaction beside its result. So each file gets a version of its own. It is
     also the file's `clean`, so that a deletion can affect all files up to any one.
     """
     distinct = {each.file.digest: each.file for each in sorted(found, key=lambda each: each.order)}
-    files: dict[str, list[DataFile]] = {path: [] for path in databases}
+    files: dict[str, list[DataFile]] = {}
     for version, file in enumerate(distinct.values(), 1):
         files.setdefault(file.database, []).append(replace(file, version=version, clean=version))
     return Manifest(

@@ -105,7 +105,7 @@ def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) 
             continue
         intact.append(found)
         on_read(found.file.size)
-    return _with_unused_names(place, Catalog.of(manifest_of(intact, (), BEFORE_FIRST), place.settings))
+    return _with_unused_names(place, Catalog.of(manifest_of(intact, BEFORE_FIRST), place.settings))
 
 
 def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:

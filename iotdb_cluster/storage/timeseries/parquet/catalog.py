@@ -43,6 +43,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, release_too_old, supports
+from iotdb_cluster.types.precision import LEAST_TIME
 
 PAGE_PREFIX = "files-"
 
@@ -53,6 +54,18 @@ class PageFile(NamedTuple):
     name: str
     size: int
     crc32: int
+
+
+class LostPage(NamedTuple):
+    """A damaged page. The first times of its files lie from `first` to `last`, between those of the intact pages."""
+
+    database: str
+    first: int
+    last: int
+    damage: Corruption
+
+    def may_name(self, file: DataFile) -> bool:
+        return file.database == self.database and self.first <= file.min_time <= self.last
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,26 +190,62 @@ def load_manifest(disk: Disk, directory: str) -> Manifest | None:
 
 def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog | Manifest | None:
     """The list of a group's directory in the form in which it was saved. Raise `Corruption` or `ReleaseTooOld`."""
-    found = _read_root(disk, directory)
-    if found is None:
+    stored, lost_pages = _load_intact(disk, directory, settings)
+    if lost_pages:
+        raise lost_pages[0].damage
+    return stored
+
+
+def salvage_manifest(disk: Disk, directory: str) -> tuple[Manifest, list[LostPage]] | None:
+    """Like `load_manifest`, but it leaves out the files of damaged pages, and also returns these pages."""
+    stored, lost_pages = _load_intact(disk, directory, StoreSettings())
+    if stored is None:
         return None
-    root, listed = found
-    if listed is None:
-        return root
+    return stored.plain() if isinstance(stored, Catalog) else stored, lost_pages
+
+
+def _load_intact(
+    disk: Disk, directory: str, settings: StoreSettings
+) -> tuple[Catalog | Manifest | None, list[LostPage]]:
+    root, listed = _read_root(disk, directory) or (None, None)
+    if root is None or listed is None:
+        return root, []
     file_sets: dict[str, FileSet] = {}
     page_files: dict[Page, PageFile] = {}
+    lost_pages: list[LostPage] = []
     try:
         with decoding_json():
             for database, entries in zip(root.databases, listed, strict=True):
                 files = list(map(_page_file, entries[:-1]))
-                pages = [_page(database.path, json.loads(read_page(disk, directory, file))) for file in files]
-                page_files.update(zip(pages, files, strict=True))
+                pages = [_load_page(disk, directory, database.path, file) for file in files]
+                page_files |= {page: file for page, file in zip(pages, files, strict=True) if isinstance(page, Page)}
                 pages += [_page(database.path, entry) for entry in entries[-1:]]
-                file_sets[database.path] = FileSet(settings, pages)
+                lost_pages += _lost_among(database.path, pages)
+                file_sets[database.path] = FileSet(settings, [page for page in pages if isinstance(page, Page)])
                 _check_order(file_sets[database.path].partitions())
     except MalformedInput as error:
         raise Corruption(f"{directory}/{MANIFEST_FILE}", 0, error.message) from error
-    return Catalog(root, file_sets, page_files)
+    return Catalog(root, file_sets, page_files), lost_pages
+
+
+def _load_page(disk: Disk, directory: str, database: str, file: PageFile) -> Page | Corruption:
+    try:
+        return _page(database, json.loads(read_page(disk, directory, file)))
+    except Corruption as damage:
+        return damage
+
+
+def _lost_among(database: str, pages: Iterable[Page | Corruption]) -> Iterator[LostPage]:
+    """The last page of a database is in the root, so an intact page follows each damaged one."""
+    first = LEAST_TIME
+    damaged: list[Corruption] = []
+    for page in pages:
+        if isinstance(page, Corruption):
+            damaged.append(page)
+            continue
+        yield from (LostPage(database, first, page.first - 1, damage) for damage in damaged)
+        damaged.clear()
+        first = page.partitions[-1].last + 1
 
 
 def read_page(disk: Disk, directory: str, file: PageFile, *, uncached: bool = False) -> bytes:

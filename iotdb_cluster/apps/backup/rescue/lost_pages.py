@@ -1,0 +1,83 @@
+"""Finds out which deletions of a catalog affect the files of its lost pages.
+
+A deletion affects only the files that were written before it. The page said which those are, and a footer does not.
+Points may have been written again after a deletion, so it is applied only to a file that is proved to be older.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from iotdb_cluster.apps.backup.rescue.footers import has_had_type, is_hidden, series_in
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.timeseries.jobs.found_files import FileOrigin, FoundFile, read_origin
+from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
+from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
+from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import load_index
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.paths import series_path
+
+
+class LostPages:
+    """`manifest` has the usable files of the intact pages."""
+
+    def __init__(self, disk: Disk, directory: str, manifest: Manifest, schema: SchemaTree) -> None:
+        self._disk = disk
+        self._directory = directory
+        self._manifest = manifest
+        self._schema = schema
+        self._deletions = DeletionList(manifest.deletions)
+        self._origins: dict[str, FileOrigin] = {}
+
+    def entry_of(self, found: FoundFile) -> DataFile | None:
+        """A file with the `clean` that can be proved.
+
+        None if the page cannot have named it: it has points of a series that is gone, and no deletion hides them.
+        """
+        file = found.file
+        clean = min(self._cleans_of_newer_files(found), default=self._manifest.next_deletion - 1)
+        index = load_index(self._disk, self._directory, file)
+        for device, name, data_type in series_in(index):
+            if has_had_type(self._schema.measurement(device, name), data_type):
+                continue
+            hiding = self._hiding_clean((file, index), device, (name, data_type))
+            if hiding is None:
+                return None
+            clean = min(clean, hiding)
+        return replace(file, clean=clean)
+
+    def _cleans_of_newer_files(self, found: FoundFile) -> Iterator[int]:
+        """A deletion that came after a newer file also came after this one.
+
+        A copy numbers the deletions anew, by database and ascending time, and so does each move. So the number of a
+        file in another database, with earlier times, or from another move proves nothing.
+        """
+        if not found.origin.group:
+            return
+        file = found.file
+        for other in self._manifest.files:
+            is_comparable = other.database == file.database and move_of(other.name) == move_of(file.name)
+            if is_comparable and other.max_time >= file.max_time:
+                origin = self._origin_of(other)
+                if origin.group == found.origin.group and origin.covered >= found.origin.covered:
+                    yield other.clean
+
+    def _origin_of(self, file: DataFile) -> FileOrigin:
+        path = f"{self._directory}/{file.directory_path}"
+        if path not in self._origins:
+            self._origins[path] = read_origin(self._disk, path)
+        return self._origins[path]
+
+    def _hiding_clean(self, source: Indexed, device: str, key: ColumnKey) -> int | None:
+        """The greatest `clean` with which the deletions hide all points that a device has in a column."""
+        file, index = source
+        opened = OpenedFiles(self._disk, self._directory, 0, FileHealth())
+        cleans = [deletion.number - 1 for deletion in self._deletions.for_series(series_path(device, key[0]))]
+        for clean in sorted(cleans, reverse=True):
+            if is_hidden(opened, (file.with_clean(clean), index), self._deletions, device, key):
+                return clean
+        return None
