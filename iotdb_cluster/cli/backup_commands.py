@@ -12,7 +12,7 @@ import typer
 from rich.filesize import decimal
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
-from iotdb_cluster.apps.backup.backups import back_up, damage_in
+from iotdb_cluster.apps.backup.backups import back_up, check_sizes, damage_in, without_unreadable
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
 from iotdb_cluster.apps.backup.last_copies import last_copies
@@ -22,6 +22,7 @@ from iotdb_cluster.apps.backup.places import open_place, scratch_disk
 from iotdb_cluster.apps.backup.pruning import Hold, held, prune
 from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
 from iotdb_cluster.apps.backup.publishing import Publisher
+from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
 from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, Source, state_of
 from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
@@ -37,6 +38,7 @@ from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -49,6 +51,9 @@ PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[
     list[str] | None, typer.Option("--database", metavar="PATH", show_default="all", help="A database; repeatable.")
 ]
+DecodedMaxOption = Annotated[
+    int, typer.Option(metavar="MB", min=USUAL_BYTES // MIB, help="Decode no files whose rows need more memory at once.")
+]
 
 FAILED_AFTER_BACKUP = 3
 """The exit status that keeps `iotdb-backup.service` from making the same backup again."""
@@ -58,7 +63,7 @@ def backup(
     dest: Annotated[str, typer.Argument(help=PLACE)],
     keep: Annotated[int | None, typer.Option(metavar="N", min=1, help="Then remove all but N generations.")] = None,
     list_: Annotated[bool, typer.Option("--list", help="Only show the generations.")] = False,
-    verify: Annotated[bool, typer.Option("--verify", help="Only check all checksums.")] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Only read all files, as a restore would.")] = False,
     from_dir: Annotated[
         list[Path] | None,
         typer.Option(metavar="NODE_DIR", help="Read the data directory of a stopped node instead; repeatable."),
@@ -69,6 +74,7 @@ def backup(
     check_every: Annotated[
         int, typer.Option(metavar="N", min=1, help="Read each old file of DEST only in one of N runs.")
     ] = 1,
+    decoded_max_mb: DecodedMaxOption = DECODED_MAX_MB,
 ) -> None:
     """Back up the cluster while it runs.
 
@@ -79,14 +85,14 @@ def backup(
     if (list_ or verify) and check_every > 1:
         raise CommandRefused("--check-every is for making a backup. --verify always reads all files")
     if list_ or verify:
-        _inspect(dest, lists=list_, verifies=verify)
+        _inspect(dest, decoded_max_mb, lists=list_, verifies=verify)
         return
     began = datetime.now(UTC)
     with ExitStack() as stack:
         calls = None if from_dir else stack.enter_context(_administrator(node, user, password))
         bar = stack.enter_context(ProgressBar())
         stopped = StoppedNodes(from_dir, stack.enter_context(scratch_disk()), bar.say) if from_dir else None
-        archive = stack.enter_context(open_archive(dest, to_write=True))
+        archive = stack.enter_context(open_archive(dest, to_write=True, decoded_max_mb=decoded_max_mb))
         if archive.place.is_open_to_others(GENERATIONS):
             bar.say(f"other users can read {dest}, and its permissions cannot be changed: restrict the mount or share")
         before = next(archive.readable(lambda damage: bar.say(str(damage))), None)
@@ -95,9 +101,18 @@ def backup(
         made = back_up(source, archive, before, began, bar, CheckPlan.of(archive, check_every, keep))
         bar.stop()
         say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
+        miswritten = archive.files.known_damage(made.files)
+        for damage in miswritten:
+            complain(str(damage))
         if stopped is not None:
             report_rescue(stopped.findings, made, from_dir or (), dest)
         _record_and_prune(calls, archive, made, keep)
+        if miswritten:
+            complain(
+                f"the backup is made, but has {counted(len(miswritten), 'invalid data file')} of the cluster. "
+                "Keep the earlier generations, and run 'iotdb-cluster status'"
+            )
+            raise typer.Exit(FAILED_AFTER_BACKUP)
 
 
 def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: BackupGeneration, keep: int | None) -> None:
@@ -120,8 +135,8 @@ def described(generation: BackupGeneration) -> str:
     return f"{number_of(generation.name)} of {began}: {counted(len(generation.databases), 'database')}, {size}{missing}"
 
 
-def _inspect(dest: str, *, lists: bool, verifies: bool) -> None:
-    with open_archive(dest, to_write=False) as archive:
+def _inspect(dest: str, decoded_max_mb: int, *, lists: bool, verifies: bool) -> None:
+    with open_archive(dest, to_write=False, decoded_max_mb=decoded_max_mb) as archive:
         archive.chosen(None)
         is_readable = _list(archive) if lists else True
         is_whole = _verify(archive) if verifies else True
@@ -146,9 +161,18 @@ def _verify(archive: Archive) -> bool:
         for damage, names in damage_in(archive, bar):
             bar.say(str(damage))
             harmed.update(names)
-    for name in archive.names():
-        say(f"generation {number_of(name)} is {'damaged' if name in harmed else 'whole'}")
-    return not harmed
+    verdicts = {name: "damaged" if name in harmed else _verdict_on_size(archive, name) for name in archive.names()}
+    for name, verdict in verdicts.items():
+        say(f"generation {number_of(name)} is {verdict}")
+    return all(verdict == "whole" for verdict in verdicts.values())
+
+
+def _verdict_on_size(archive: Archive, name: str) -> str:
+    try:
+        check_sizes(archive, archive.load(name))
+    except CommandRefused as refusal:
+        return f"not verified: {refusal}"
+    return "whole"
 
 
 def restore(
@@ -170,13 +194,13 @@ def restore(
     ] = None,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Let the merge replace existing points.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only count what the merge would do.")] = False,
-    decoded_max_mb: Annotated[
-        int,
-        typer.Option(metavar="MB", min=USUAL_BYTES // MIB, help="Refuse files whose rows need more memory at once."),
-    ] = DECODED_MAX_MB,
+    decoded_max_mb: DecodedMaxOption = DECODED_MAX_MB,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
+    skip_damaged: Annotated[
+        bool, typer.Option("--skip-damaged", help="Leave out the data files that cannot be read, and list them.")
+    ] = False,
 ) -> None:
     """Restore a backup into a running cluster of any size.
 
@@ -203,6 +227,11 @@ def restore(
         generation = archive.load(name)
         targets = _targets(generation, databases, as_)
         _mention_last_copies(archive, generation, list(targets), bar)
+        skipped: list[DataFile] = []
+        if skip_damaged:
+            generation, skipped = without_unreadable(archive, generation, targets, bar)
+        for file in skipped:
+            bar.say(f"left out: {rows_of_file(file, generation.state.precision)}")
         if merge:
             chosen = [Pattern.of_statement(stored_path(pattern)) for pattern in patterns or ()]
             span = _span_of(start, end, time_zone, generation.state.precision)
@@ -210,14 +239,25 @@ def restore(
             command = MergeCommand(calls, archive, generation, targets, options)
             bar.say(f"merging generation {described(generation)}")
             _merge(command, hold, bar, is_dry_run=dry_run)
-            return
-        restorer = Restorer(calls, archive, generation, targets, bar, uuid4().hex)
-        to_do = restorer.check()
-        if not with_ttl:
-            _check_expiry(restorer, to_do, with_ttl=not without_ttl)
-        bar.say(f"restoring generation {described(generation)}")
-        with hold.until_finished():
-            _restore(restorer, to_do, bar, with_ttl=not without_ttl, is_whole_backup=not (databases or as_))
+        else:
+            restorer = Restorer(calls, archive, generation, targets, bar, uuid4().hex)
+            to_do = restorer.check()
+            if not with_ttl:
+                _check_expiry(restorer, to_do, with_ttl=not without_ttl)
+            bar.say(f"restoring generation {described(generation)}")
+            with hold.until_finished():
+                _restore(restorer, to_do, bar, with_ttl=not without_ttl, is_whole_backup=not (databases or as_))
+        _report_damage(archive.files.known_damage([*skipped, *generation.files]))
+
+
+def _report_damage(damaged: Sequence[Corruption]) -> None:
+    for damage in damaged:
+        complain(f"{damage.path}: {damage.what}")
+    if damaged:
+        raise CommandRefused(
+            f"the restore has finished, but points of {counted(len(damaged), 'damaged file')} may be missing or wrong. "
+            "'restore --merge --at N' adds those that an earlier generation has"
+        )
 
 
 def _targets(generation: BackupGeneration, databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 
 from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
@@ -22,6 +23,9 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    Miswritten,
+)
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, advice_after_setting_aside, rescue_advice, set_aside_advice
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
@@ -30,6 +34,19 @@ from iotdb_cluster.types.precision import Precision
 Logs = dict[GroupId, RecoveredGroup]
 
 _REPAIRED_BY_OTHERS = "other nodes have its points; start the node, and it is repaired"
+_REWRITE = (
+    "stop the writers of the database, make a backup, and try 'iotdb-cluster restore BACKUP --database PATH --as "
+    "NEW_PATH --skip-damaged', which writes new files"
+)
+_REPAIRED_IF_OTHERS_ARE_RIGHT = (
+    "start the node. It is repaired if another replica has valid files. "
+    f"If 'status' goes on showing the damage, {_REWRITE}"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _MiswrittenFile(Finding):
+    has_rows: bool = False
 
 
 def check_node(directory: Path) -> list[Finding]:
@@ -51,8 +68,14 @@ def check_node(directory: Path) -> list[Finding]:
     stores = {f"data/{header}": 0 for header in disk.list_directory("data")}
     stores |= {store_directory(NodeId(group)): last_dropped(log.snapshot) for group, log in _of_data(logs).items()}
     for store, at_least in stores.items():
-        findings += [Finding(each.path, each.offset, each.what) for each in damage_in(disk, store, at_least)]
+        findings += map(_finding_of, damage_in(disk, store, at_least))
     return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk, logs)
+
+
+def _finding_of(damage: Corruption) -> Finding:
+    if isinstance(damage, Miswritten):
+        return _MiswrittenFile(damage.path, damage.offset, damage.what, has_rows=damage.has_rows)
+    return Finding(damage.path, damage.offset, damage.what)
 
 
 def _readable_logs(disk: RealDisk) -> Logs:
@@ -89,8 +112,11 @@ def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
     if _is_unfit(directory):
         return f"do what the line about {IDENTITY_FILE} says"
     paths = [finding.path for finding in findings if finding.is_damage]
+    miswritten = [finding for finding in findings if isinstance(finding, _MiswrittenFile)]
     if all(path.startswith("data/") for path in paths) and _has_replicas(directory):
-        return _REPAIRED_BY_OTHERS
+        return _REPAIRED_IF_OTHERS_ARE_RIGHT if miswritten else _REPAIRED_BY_OTHERS
+    if sum(finding.has_rows for finding in miswritten) == len(paths):
+        return f"start the node. All rows can be read, so {_REWRITE}"
     return (set_aside_advice if _is_only_in_data_files(findings) else rescue_advice)(str(directory))
 
 

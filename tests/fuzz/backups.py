@@ -26,7 +26,7 @@ from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.cli.backup_commands import described
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.errors import ClusterError, Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from tests.fuzz.limits import cap_memory
 
@@ -129,12 +129,16 @@ def read(directory):
         generation = archive.load(archive.chosen(None))
         described(generation)
         assert generation.nodes is not None
-        list(damage_in(archive, Mock()))
+        is_whole = not list(damage_in(archive, Mock()))
         restorer = Restorer(calls, archive, generation, {path: f"{path}2" for path in generation.databases}, Mock(), "")
         for path in restorer.check():
             chosen_series(generation, path, [])
-            restorer.would_expire(path, 0, with_ttl=True)
-            restorer.restore(path, with_ttl=True)
+            try:
+                restorer.would_expire(path, 0, with_ttl=True)
+                restorer.restore(path, with_ttl=True)
+            except Corruption:
+                assert not is_whole, "the restore refuses what --verify has called whole"
+                raise
         restorer.restore_accounts()
         restorer.restore_rules(with_ttl=True)
 

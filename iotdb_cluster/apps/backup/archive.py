@@ -21,12 +21,12 @@ from operator import index
 from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, Part, uncovered
 from iotdb_cluster.apps.backup.places import Place, open_place
+from iotdb_cluster.apps.backup.saved_files import FILES, SavedFiles
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.paths import check_database
@@ -34,7 +34,7 @@ from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.version import VERSION
 
 FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
-FILES, GENERATIONS = "files", "generations"
+GENERATIONS = "generations"
 _NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z", re.ASCII)
 _DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
 _MARKER = re.compile(rf"({_NAME.pattern})\.restore-\w+")
@@ -175,15 +175,10 @@ def archived(content: MoveContent) -> MoveContent:
     return replace(content, databases=tuple(groups))
 
 
-def path_of(file: DataFile) -> str:
-    return f"{FILES}/{file.directory_path}"
-
-
 class Archive:
     def __init__(self, place: Place, decoded_max_mb: int = DECODED_MAX_MB) -> None:
         self.place = place
-        self.decoded_max_mb = decoded_max_mb
-        """The limit for the rows that a restore decodes at once."""
+        self.files = SavedFiles(place, decoded_max_mb)
         self.copied_bytes = 0
 
     def names(self) -> list[str]:
@@ -209,19 +204,6 @@ class Archive:
 
     def save(self, generation: BackupGeneration) -> None:
         self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
-
-    def fetch(self, file: DataFile) -> None:
-        """Bring a file to the place's disk. Raises `Corruption` unless it has its checksums."""
-        self.place.fetch(path_of(file))
-        try:
-            verify_file(self.place.disk, path_of(file), file)
-        except Corruption as damage:
-            way_out = (
-                "move it out of the backup, and keep it, because it may be the only copy of its points. "
-                "The next backup copies it again if the cluster still has it"
-            )
-            where = f"{self.place.name}/{damage.path}"
-            raise Corruption(where, damage.offset, damage.what, way_out) from damage
 
     def readable(self, on_damage: Callable[[Corruption], None]) -> Iterator[BackupGeneration]:
         """The generations that are not damaged, newest first."""

@@ -1,17 +1,25 @@
 """Makes and verifies the generations of a backup."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
+from itertools import chain
 
-from iotdb_cluster.apps.backup.archive import FILES, Archive, BackupGeneration, path_of
+from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
+from iotdb_cluster.apps.backup.rows import overlapping
+from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.sources import Source
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
+from iotdb_cluster.storage.timeseries.jobs.check import without_files
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    costs_rows,
+)
 
 _READS_ALL = CheckPlan()
 
@@ -24,7 +32,10 @@ def back_up(
     progress: Progress,
     checks: CheckPlan = _READS_ALL,
 ) -> BackupGeneration:
-    """Add a generation. Only the files that the archive lacks, or has with damage, are copied."""
+    """Add a generation. Only the files that the archive lacks, or that have decayed there, are copied.
+
+    A miswritten file is saved like any other, because it may be the only trace of its points. `archive.files` knows it.
+    """
     if before is not None and before.state.cluster_id != source.state.cluster_id:
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
@@ -76,7 +87,8 @@ class _DatabaseCopy:
             part = part_to_save(self._database, offered, self._earlier, unusable)
             self._discard_damaged(part)
             lacking = _lacking(self._archive, self._database, part.content.files)
-            lost = {file.directory_path for file in lacking if file.digest not in sources}
+            miswritten = [file for file in part.content.files if self._archive.files.known_damage([file])]
+            lost = {file.directory_path for file in [*lacking, *miswritten] if file.digest not in sources}
             if not lost:
                 break
             # The replica has these points in other files. The next plan takes them.
@@ -98,6 +110,7 @@ class _DatabaseCopy:
             if discard_if_damaged(place.disk, file, path_of(file)):
                 self._progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
             else:
+                self._archive.files.check_copy(file)
                 self._whole.add(file.name)
             self._progress.advance(file.size)
 
@@ -105,6 +118,7 @@ class _DatabaseCopy:
         place = self._archive.place
         place.disk.remove(path_of(file))  # it may have been cut short
         offered.pull(source, place.disk, path_of(file), self._progress.advance)
+        self._archive.files.check_copy(file)
         place.store(path_of(file))
         self._archive.copied_bytes += file.size
         self._whole.add(file.name)
@@ -120,10 +134,38 @@ def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption
         except Corruption as damage:
             yield damage, [name]
     progress.begin("verifying", sum(file.size for file, _ in users.values()))
-    for path, (file, names) in users.items():
-        try:
-            archive.fetch(file)
-        except Corruption as damage:
-            yield damage, names
-        archive.place.release(path)
+    for file, names in users.values():
+        if (file_damage := archive.files.damage_of(file)) is not None:
+            yield file_damage, names
         progress.advance(file.size)
+
+
+def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
+    """Raise `CommandRefused` if a restore would refuse a generation for its memory. `damage_in` must come first."""
+    for part in chain.from_iterable(generation.databases.values()):
+        for files in overlapping(part.content.files):
+            archive.files.check_size(files)
+
+
+def without_unreadable(
+    archive: Archive, generation: BackupGeneration, databases: Iterable[str], progress: Progress
+) -> tuple[BackupGeneration, list[DataFile]]:
+    """Leave out the files of some databases whose rows cannot be read, and also return these files.
+
+    The result records their loss, so that continuous queries and pipes keep what they have of those times.
+    """
+    files = [file for path in databases for part in generation.databases[path] for file in part.content.files]
+    progress.begin("verifying", sum(file.size for file in files))
+    lost: list[DataFile] = []
+    for file in files:
+        damage = archive.files.damage_of(file)
+        if damage is not None and costs_rows(damage):
+            lost.append(file)
+        progress.advance(file.size)
+
+    def rest_of(part: Part) -> Part:
+        manifest = without_files(part.content.as_manifest(), set(lost))
+        return replace(part, content=replace(part.content, databases=manifest.databases))
+
+    rest = {path: list(map(rest_of, parts)) for path, parts in generation.databases.items()}
+    return replace(generation, databases=rest), lost

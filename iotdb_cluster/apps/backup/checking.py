@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate, islice
+from itertools import accumulate, chain, islice
 
 from iotdb_cluster.apps.backup.archive import Archive, number_of
 from iotdb_cluster.apps.backup.parts import Part
@@ -53,37 +53,27 @@ class CheckPlan:
 
 
 def damaged_successors(archive: Archive, old: Sequence[str]) -> Iterator[tuple[str, Corruption]]:
-    """The `old` generations with files whose times are in a damaged file of a generation that stays, with that damage.
+    """The `old` generations that must stay, because the next one that stays has an unusable file which they lack.
 
-    The newest generation's files are left out, because its run has read those. The points of the others may have left
-    the cluster since, so no run would read them or copy them again.
+    So the last generation whose files are all usable is never removed. Files that both generations have need no test:
+    their damage is no reason to prefer the older one.
     """
-    if archive.place.checks_itself or not old:
+    if not old:
         return
-    staying: dict[str, DataFile] = {}
-    of_newest: set[str] = set()
-    for number, generation in enumerate(archive.readable(lambda damage: None)):
-        if number == 0:
-            of_newest = {file.name for file in generation.files}
-        elif generation.name not in old:
-            staying |= {file.name: file for file in generation.files if file.name not in of_newest}
-        else:
-            outgoing = [file for file in generation.files if file.name not in staying and file.name not in of_newest]
-            if (damage := _damage_among(archive, staying.values(), outgoing)) is not None:
-                yield generation.name, damage
+    next_files: list[DataFile] = []
+    for generation in archive.readable(lambda damage: None):
+        if generation.name in old:
+            own = {file.name for file in generation.files}
+            damage = _first_damage(archive, [file for file in next_files if file.name not in own])
+            if damage is None:
+                continue
+            yield generation.name, damage
+        next_files = generation.files
 
 
-def _damage_among(archive: Archive, files: Iterable[DataFile], outgoing: Sequence[DataFile]) -> Corruption | None:
-    """Read the files that have times of an outgoing file of their database, up to the first damage."""
-    databases = {file.database for file in outgoing}
-    times = {path: _Times(file for file in outgoing if file.database == path) for path in databases}
-    try:
-        for file in files:
-            if file.database in times and times[file.database].overlap(file):
-                archive.fetch(file)
-    except Corruption as damage:
-        return damage
-    return None
+def _first_damage(archive: Archive, files: Sequence[DataFile]) -> Corruption | None:
+    untested = filter(None, map(archive.files.damage_of, files))
+    return next(chain(archive.files.known_damage(files), untested), None)
 
 
 def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile, Buckets]]]:

@@ -12,6 +12,8 @@ from iotdb_cluster.apps.backup.archive import archived
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part, content_of_buckets
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.transfer.copy_plan import Holding, plan_copy
+from iotdb_cluster.cluster.transfer.pull import is_damage
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.types.periods import Checksum, pair_up
@@ -27,10 +29,17 @@ def part_to_save(database: str, offered: OfferedPart, earlier: Iterable[Part], u
     """
     before = next((part for part in earlier if _is_comparable(part, offered)), None)
     checksums = {} if before is None else _checksums_worth_keeping(database, before, offered)
+    as_offered = Part(offered.node, archived(offered.content), offered.buckets, offered.checksums)
     if before is None or offered.history is None or not checksums:
-        return Part(offered.node, archived(offered.content), offered.buckets, offered.checksums)
+        return as_offered
     holding = Holding(before.content.files, before.content.deletions, checksums.get, unusable)
-    plan = drive(plan_copy(offered.history, {database: [holding]}, {database}), MonotonicClock())
+    try:
+        plan = drive(plan_copy(offered.history, {database: [holding]}, {database}), MonotonicClock())
+    except RequestError as error:
+        if not is_damage(error):
+            raise
+        # No replica can compute the checksum of a miswritten file, but each can still serve its bytes.
+        return as_offered
     content = archived(content_of_buckets(plan.manifest, database, offered.buckets))
     known = {period.first: checksum for period, checksum in plan.periods[database] if checksum is not None}
     part = Part(offered.node, content, offered.buckets, known)

@@ -1,31 +1,25 @@
 """Reads the series and points of a backup for a restore, and divides them into requests."""
 
 from collections.abc import Container, Iterable, Iterator, Sequence
-from contextlib import contextmanager
 from itertools import groupby, islice
 from operator import itemgetter
 
-import pyarrow as pa
-
-from iotdb_cluster.apps.backup.archive import FILES, Archive, path_of
-from iotdb_cluster.apps.backup.decoded_size import USUAL_BYTES, decoded_bytes
+from iotdb_cluster.apps.backup.archive import Archive
 from iotdb_cluster.apps.backup.parts import Part
 from iotdb_cluster.apps.backup.rows import final_rows, overlapping
-from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
+from iotdb_cluster.apps.backup.saved_files import FILES
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
+from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import as_copy
 
 SERIES_PER_CALL = 1_000
-
-_ERRORS_OF_WRONG_CONTENT = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 
 
 def renamed_path(database: str, target: str, path: str) -> str:
@@ -53,39 +47,8 @@ def saved_rows(
         deletions = part.content.deletions
         widened = part.widened_series()
         for files in overlapping(files_within(part, span)):
-            for file in files:
-                archive.fetch(file)
-            with _decoding(archive, files):
-                _check_size(archive, files)
+            with archive.files.reading(files):
                 yield from final_rows(place.disk, FILES, files, deletions, widened, span, part.buckets, devices)
-            for file in files:
-                place.release(path_of(file))
-
-
-def _check_size(archive: Archive, files: Sequence[DataFile]) -> None:
-    """Raise `CommandRefused` if overlapping files need too much memory. A row group of each is decoded at once."""
-    limit_bytes, size = archive.decoded_max_mb * MIB, USUAL_BYTES
-    for file in files:
-        size += max(0, decoded_bytes(archive.place.disk.root / path_of(file), limit_bytes) - USUAL_BYTES)
-        if size > limit_bytes:
-            raise CommandRefused(
-                f"{archive.place.name}/{path_of(file)} needs at least {size // MIB} MB of memory for its rows, but the "
-                f"limit is {archive.decoded_max_mb} MB. If you trust this backup, raise it with --decoded-max-mb"
-            )
-
-
-@contextmanager
-def _decoding(archive: Archive, files: Sequence[DataFile]) -> Iterator[None]:
-    """The checksums of these files are right. But a backup may come from anywhere, so their content can be wrong."""
-    where = f"{archive.place.name}/{path_of(files[0])}" + (" or a file that overlaps it" if len(files) > 1 else "")
-    try:
-        yield
-    except MemoryError as error:
-        raise CommandRefused(f"{where} cannot be decoded in the memory that this process may use") from error
-    except (Corruption, RequestError, pa.ArrowException, OSError, *_ERRORS_OF_WRONG_CONTENT) as error:
-        what = error.what if isinstance(error, Corruption) else str(error)
-        way_out = "restore another generation with --at, or other databases with --database"
-        raise Corruption(where, 0, f"it is not a valid data file ({what.partition(';')[0]})", way_out) from error
 
 
 def series_calls(

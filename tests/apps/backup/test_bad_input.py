@@ -61,6 +61,8 @@ def test_repeated_long_strings_are_refused_beyond_the_limit_that_an_option_raise
     server.sql("DROP DATABASE root.long")
     restore = ("restore", tmp_path, "--database", "root.long")
     assert "--decoded-max-mb" in server.refusal(*restore, "--decoded-max-mb", "17")
+    verified = command("backup", tmp_path, "--verify", "--decoded-max-mb", "17")
+    assert (1, True) == (verified.status, "generation 1 is not verified" in verified.out)
     assert "200 points restored" in server.run(*restore)
     server.sql("DROP DATABASE root.long")
 

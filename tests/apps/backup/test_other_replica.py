@@ -3,6 +3,7 @@
 import json
 import random
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,7 +11,9 @@ from iotdb_cluster.apps.backup import backups, sources
 from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.publishing import Publisher
 from iotdb_cluster.cluster.transfer import offered_history
+from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.protocol.payloads.periods import Detail
+from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
 from tests.apps.backup.conftest import Server, command
 from tests.apps.backup.faults import flip_a_bit
 from tests.apps.backup.published import DAY, in_duckdb
@@ -126,6 +129,23 @@ def test_kept_files_keep_the_deletions_of_their_own_replica(plant):
 @pytest.mark.parametrize("harm", [flip_a_bit, lambda file: file.unlink()])
 def test_the_points_of_a_damaged_file_come_in_the_files_of_the_other_replica(plant, harm):
     harm(min(plant.dest.glob("files/*/*")))
+    assert [(0, 1)] == plant.back_up(plant.second)
+    plant.check_restore()
+
+
+def test_a_miswritten_file_is_not_kept_if_the_other_replica_has_its_points(plant, monkeypatch):
+    wrong = plant.newest().files[0]
+
+    def check(disk, directory, file):
+        if file.digest == wrong.digest:
+            raise Miswritten(file.name, "its statistics are wrong", has_rows=True)
+
+    monkeypatch.setattr("iotdb_cluster.apps.backup.saved_files.check_content", check)
+    assert [(0, 1)] == plant.back_up(plant.second)
+
+
+def test_a_replica_that_cannot_compute_a_checksum_still_gives_its_files(plant, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.apps.backup.reuse.plan_copy", AsyncMock(side_effect=FileDamaged("a wrong page")))
     assert [(0, 1)] == plant.back_up(plant.second)
     plant.check_restore()
 

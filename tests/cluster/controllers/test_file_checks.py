@@ -39,7 +39,8 @@ class Node:
 
         times = [time for owner, time in reversed(self.files) if owner == group]
         files = [SimpleNamespace(database="root.a", min_time=time, directory_path=time) for time in times]
-        return SimpleNamespace(group=group, store=SimpleNamespace(data_files=lambda: files, check_file=check_file))
+        store = SimpleNamespace(data_files=lambda: files, check_file=check_file, data_file=lambda path: None)
+        return SimpleNamespace(group=group, store=store)
 
     def start_and_read(self, most_files=None):
         self._read = []

@@ -10,10 +10,10 @@ from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
-from iotdb_cluster.storage.timeseries.parquet.footer_check import check_footer
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, load_index
+from iotdb_cluster.storage.timeseries.parquet.usable import check_whole
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
@@ -175,7 +175,7 @@ def changed(content, old, new):
 def check(bench):
     (path,) = bench.data_paths
     found = describe_file(bench.disk, DIRECTORY, path.removeprefix(f"{DIRECTORY}/"))
-    check_footer(bench.disk, DIRECTORY, found.file)
+    check_whole(bench.disk, DIRECTORY, found.file)
     return found.file
 
 

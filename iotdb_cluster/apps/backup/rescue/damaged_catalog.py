@@ -22,6 +22,9 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     DataFile,
     Manifest,
 )
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    costs_rows,
+)
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
@@ -155,8 +158,9 @@ class CatalogRescue:
     def _lost_files(self, manifest: Manifest) -> Iterator[DataFile]:
         for file, damage in damaged_files(self._disk, self._directory, manifest):
             self._note_damage(damage)
-            self._findings.note_lost(rows_of_file(file, self._precision))
-            yield file
+            if costs_rows(damage):
+                self._findings.note_lost(rows_of_file(file, self._precision))
+                yield file
 
     def _described(self, paths: Iterable[str]) -> list[FoundFile]:
         readable: list[FoundFile] = []

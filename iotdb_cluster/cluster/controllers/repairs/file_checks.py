@@ -1,4 +1,4 @@
-"""Compares all data files of a node with their checksums, in passes that take hours if it has years of history.
+"""Tests whether all data files of a node are usable, in passes that take hours if it has years of history.
 
 The files have a fixed order. A pass reads each of them once: from a position to the end, and then from the beginning.
 The node saves its position, so the pass after a restart begins with the files that have waited longest. Otherwise a
@@ -16,9 +16,21 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.repairs.start_files import SPARE_BYTES
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.errors import Corruption
+from iotdb_cluster.cluster.transfer.pull import ArrivedDamaged
+from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    Miswritten,
+    check_content,
+    check_footer,
+    content_steps,
+)
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 
@@ -39,7 +51,7 @@ class _Position(NamedTuple):
 
 
 def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
-    """Make one pass. Yield true after each block. The stores note the damage."""
+    """Make one pass. Yield true after each step. The stores note the damage."""
     files = [
         (_Position(member.group, file.database, file.min_time), file.directory_path)
         for member in groups
@@ -54,8 +66,57 @@ def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
             _save_position(context, position)
             saved_at_ms = context.clock.now_ms()
         if (member := groups.get(position.group)) is not None:
-            for _ in member.store.check_file(path):
+            for _ in checking_steps(context.disk, member.store, path):
                 yield True
+
+
+def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
+    """Test a whole file of a store: its bytes, and then its content. The store notes the damage."""
+    yield from store.check_file(path)
+    file = store.data_file(path)
+    if file is None:
+        return
+    try:
+        yield from content_steps(disk, store.history.directory, file)
+    except Corruption as damage:
+        # The store knows decayed bytes already, with their offset. It ignores a file that was merged meanwhile.
+        if isinstance(damage, Miswritten) or store.damage is None:
+            store.note_damage(path, damage.what)
+    except MemoryError:
+        log.warning(
+            "data_file_not_checked", path=path, reason="too little memory", remedy="none: the next pass tries it"
+        )
+
+
+def check_replacements(disk: Disk, store: GroupStore, copy: StagedCopy) -> None:
+    """Raise `FileDamaged` if a repair has fetched a miswritten file, and would gain nothing by it.
+
+    Replicas that have all made the same mistake would otherwise exchange their files for ever. But such a file must not
+    prevent the repair of a decayed one, if it can be installed at all.
+    """
+    kept = {file.directory_path for file in copy.manifest.files}
+    replaced = [file for file in store.data_files() if file.directory_path not in kept]
+    has_decay = any(_has_decayed(disk, store, file) for file in replaced)
+    check = check_footer if has_decay else check_content
+    for file in copy.manifest.files:
+        if (path := copy.staged.get(file.directory_path)) is None:
+            continue
+        try:
+            check(disk, path.removesuffix(f"/{file.directory_path}"), file)
+        except Miswritten as damage:
+            # The source still has the file. If this copy stayed, the attempt with the next source might keep it.
+            disk.remove(path)
+            raise FileDamaged(f"the source has a damaged file in {file.database}, too: {damage.what}") from damage
+        except Corruption as damage:
+            raise ArrivedDamaged(f"{damage.path} has decayed since it arrived: {damage.what}") from damage
+
+
+def _has_decayed(disk: Disk, store: GroupStore, file: DataFile) -> bool:
+    try:
+        verify_file(disk, f"{store.history.directory}/{file.directory_path}", file)
+    except Corruption:
+        return True
+    return False
 
 
 def _load_position(context: Context) -> _Position | None:

@@ -14,7 +14,7 @@ from functools import partial
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.repairs.file_checks import checked_blocks
+from iotdb_cluster.cluster.controllers.repairs.file_checks import check_replacements, checked_blocks
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
@@ -258,6 +258,8 @@ class RepairController:
         report = partial(self._maker.hooks.receiver.note_copy, group)
         async with StoreCopy(context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report).staged() as result:
             await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
+            if member is not None:
+                check_replacements(context.disk, store, result)
             await self._close_replica(group, covered)
             # The directory changes from here on, so a further attempt must open it again.
             self._damaged[group].damaged_store = None

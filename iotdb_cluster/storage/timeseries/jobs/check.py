@@ -14,7 +14,11 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     Manifest,
     save_manifest,
 )
-from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    check_whole,
+    costs_rows,
+)
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.backlog import Span, joined
@@ -80,9 +84,11 @@ def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Co
 def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tuple[DataFile, Corruption]]:
     for file in manifest.files:
         try:
-            verify_file(disk, f"{directory}/{file.directory_path}", file)
             if manifest.version == MANIFEST_VERSION:
-                load_index(disk, directory, file)
+                check_whole(disk, directory, file)
+            else:
+                # Only the conversion can decode a file of format 1.
+                verify_file(disk, f"{directory}/{file.directory_path}", file)
         except Corruption as error:
             yield file, error
 
@@ -90,10 +96,11 @@ def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tu
 def set_aside(disk: Disk, directory: str) -> list[DataFile]:
     """Go on without the damaged files of a group, and keep them in another directory. Return them.
 
-    Only for a group of one member. Others would have points that this one lacks.
+    Only for a group of one member. Others would have points that this one lacks. A file whose rows can all be
+    read stays, because a backup saves them.
     """
     manifest = current_manifest(disk, directory)
-    damaged = [file for file, _ in damaged_files(disk, directory, manifest)]
+    damaged = [file for file, damage in damaged_files(disk, directory, manifest) if costs_rows(damage)]
     for file in damaged:
         move_aside(disk, f"{directory}/{file.directory_path}")
     if damaged:

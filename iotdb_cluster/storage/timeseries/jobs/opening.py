@@ -16,9 +16,13 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.jobs.move_staging import recorded_moves
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import PAGE_PREFIX, Catalog
-from iotdb_cluster.storage.timeseries.parquet.footer_check import check_footer
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
-from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess, verified_index
+from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    Miswritten,
+    check_content,
+    check_footer,
+)
 from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX
 from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex
@@ -43,12 +47,17 @@ def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
 def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Catalog:
     """Load the indexes of the latest files, which most queries and merges need, and complete their facts.
 
-    Raise `Corruption` if one of their footers is damaged. The other files are verified when they are first read.
+    Raise `Corruption` if one of their footers has decayed. The other files are verified when they are first read.
     """
     incomplete: dict[str, list[tuple[DataFile, DataFile]]] = {}
     root = catalog.root
     for file in _latest_files(catalog, count):
-        index = verified_index(access.opened.disk, access.opened.directory, file)
+        try:
+            index = check_footer(access.opened.disk, access.opened.directory, file)
+        except Miswritten as damage:
+            # The other replicas may have such a file, too. If all refused to open, none could serve or repair another.
+            access.opened.note_damage(file.directory_path, damage)
+            continue
         access.keep_index(file, index)
         if not file.is_surveyed:
             deletions = [deletion for deletion in root.deletions if concerns(deletion, file.database)]
@@ -99,7 +108,8 @@ def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) 
     for path in paths:
         try:
             found = describe_file(disk, directory, path)
-            check_footer(disk, directory, found.file)
+            # The checksums of points do not cover the index and the statistics. A new catalog would hide their damage.
+            check_content(disk, directory, found.file)
         except Corruption as damage:
             log.warning("data_file_not_kept", damage=str(damage))
             continue
@@ -124,7 +134,7 @@ def damage_at_start(place: StoreDirectory, catalog: Catalog) -> dict[str, Corrup
     damage: dict[str, Corruption] = {}
     for file in [*missing, *_latest_files(catalog, place.settings.start_files)]:
         try:
-            verified_index(disk, directory, file)
+            check_footer(disk, directory, file)
         except Corruption as error:
             damage[file.directory_path] = error
     return damage

@@ -439,15 +439,18 @@ class FileReader:
             raise FileDamaged(str(damage)) from damage
 
     def _damage_behind(self, error: Exception) -> Corruption | None:
-        """The damage that caused an error. For errors of pyarrow, only checksums tell it from too little memory."""
+        """The damage that caused an error. None if the process has lacked memory or another resource."""
         try:
             verify_file(self._access.opened.disk, self._full_path, self.file)
         except Corruption as damage:
             return damage
-        if isinstance(error, MalformedInput):
-            # A file that came from elsewhere may have right checksums over wrong content.
-            return Corruption(self._full_path, 0, error.message, WAY_OUT)
-        return error if isinstance(error, Corruption) else None
+        if isinstance(error, Corruption):
+            return error
+        # For a wrong page, pyarrow raises an `OSError` without a number.
+        if isinstance(error, MemoryError) or (isinstance(error, OSError) and error.errno is not None):
+            return None
+        # The file has right checksums over wrong content.
+        return Corruption(self._full_path, 0, str(error), WAY_OUT)
 
     @property
     def _full_path(self) -> str:

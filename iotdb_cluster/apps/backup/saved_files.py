@@ -1,0 +1,133 @@
+"""Applies the test of usable files to those of a backup, for `backup`, `--verify`, `--keep` and `restore`.
+
+A backup may come from anywhere. So the memory for the rows of a file is estimated before they are decoded.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from iotdb_cluster.apps.backup.decoded_size import USUAL_BYTES, decoded_bytes
+from iotdb_cluster.apps.backup.places import Place
+from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.usable import (
+    DECODING_ERRORS,
+    Miswritten,
+    check_content,
+    check_footer,
+    costs_rows,
+    invalid_content_text,
+)
+from iotdb_cluster.types.helpers.sizes import MIB
+
+FILES = "files"
+
+_WITHOUT_IT = "'restore --skip-damaged' restores all other files, and 'restore --at N' another generation"
+_AFTER_DECAY = (
+    "move it out of the backup, and keep it, because it may be the only copy of its points. "
+    f"The next backup copies it again if the cluster still has it. {_WITHOUT_IT}"
+)
+_WITH_ROWS = "a restore takes its rows as they are: compare them with those of an earlier generation"
+
+
+def path_of(file: DataFile) -> str:
+    return f"{FILES}/{file.directory_path}"
+
+
+class SavedFiles:
+    """The data files of a place. It decodes each of them once for its test, and remembers the result."""
+
+    def __init__(self, place: Place, decoded_max_mb: int) -> None:
+        self._place = place
+        self._decoded_max_mb = decoded_max_mb
+        self._results: dict[str, Corruption | None] = {}
+        self._decoded_bytes: dict[str, int] = {}
+
+    def damage_of(self, file: DataFile) -> Corruption | None:
+        """Test a whole file, unless that was done before. None if it is usable."""
+        path = path_of(file)
+        if path not in self._results:
+            try:
+                self._fetch(file)
+            except Corruption as damage:
+                self._results[path] = damage
+            self._place.release(path)
+        return self._results[path]
+
+    def known_damage(self, files: Sequence[DataFile]) -> list[Corruption]:
+        """The damage of those of the files that were tested."""
+        return [damage for file in files if (damage := self._results.get(path_of(file))) is not None]
+
+    def check_copy(self, file: DataFile) -> None:
+        """Test a file on the place's disk whose bytes were just compared with their checksums."""
+        path = path_of(file)
+        disk = self._place.disk
+        limit_bytes = self._decoded_max_mb * MIB
+        try:
+            with self._decoding([file]):
+                self._decoded_bytes[path] = decoded_bytes(disk.root / path, limit_bytes)
+                check = check_content if self._decoded_bytes[path] <= limit_bytes else check_footer
+                check(disk, FILES, file)
+        except Miswritten as damage:
+            self._results[path] = damage
+        else:
+            self._results[path] = None
+
+    def check_size(self, files: Sequence[DataFile]) -> None:
+        """Raise `CommandRefused` if tested, overlapping files need too much memory for a row group of each."""
+        size = USUAL_BYTES
+        for file in files:
+            size += max(0, self._decoded_bytes.get(path_of(file), 0) - USUAL_BYTES)
+            if size > self._decoded_max_mb * MIB:
+                raise CommandRefused(
+                    f"{self._where(file)} needs at least {size // MIB} MB of memory for its rows, but the "
+                    f"limit is {self._decoded_max_mb} MB. If you trust this backup, raise it with --decoded-max-mb"
+                )
+
+    @contextmanager
+    def reading(self, files: Sequence[DataFile]) -> Iterator[None]:
+        """Have overlapping files on the place's disk while the body decodes them. Raises `Corruption`.
+
+        The body may try a miswritten file, because a merge of some series or times needs only a part of it.
+        """
+        for file in files:
+            self._fetch(file)
+        for damage in self.known_damage([file for file in files if path_of(file) not in self._decoded_bytes]):
+            raise damage
+        self.check_size(files)
+        try:
+            with self._decoding(files):
+                yield
+        except Miswritten as failure:
+            raise next(filter(costs_rows, self.known_damage(files)), failure) from failure.__cause__
+        for file in files:
+            self._place.release(path_of(file))
+
+    def _fetch(self, file: DataFile) -> None:
+        """Bring a file to the place's disk, and test it. Raises `Corruption` only if it differs from its checksums."""
+        path = path_of(file)
+        self._place.fetch(path)
+        try:
+            verify_file(self._place.disk, path, file)
+        except Corruption as damage:
+            raise Corruption(self._where(file), damage.offset, damage.what, _AFTER_DECAY) from damage
+        if path not in self._results:
+            self.check_copy(file)
+
+    @contextmanager
+    def _decoding(self, files: Sequence[DataFile]) -> Iterator[None]:
+        """Turn each failure over files with right checksums into `Miswritten`, with the advice for a backup."""
+        where = self._where(files[0]) + (" or a file that overlaps it" if len(files) > 1 else "")
+        try:
+            yield
+        except MemoryError as error:
+            raise CommandRefused(f"{where} cannot be decoded in the memory that this process may use") from error
+        except Miswritten as damage:
+            way_out = _WITH_ROWS if damage.has_rows else _WITHOUT_IT
+            raise Miswritten(where, damage.what, way_out, has_rows=damage.has_rows) from damage
+        except (RequestError, *DECODING_ERRORS) as error:
+            raise Miswritten(where, invalid_content_text(error), _WITHOUT_IT) from error
+
+    def _where(self, file: DataFile) -> str:
+        return f"{self._place.name}/{path_of(file)}"
