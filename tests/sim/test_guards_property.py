@@ -47,8 +47,8 @@ class Story:
         """The points that the centre has had, and that the edge has not deleted."""
         self.dropped = set()
         """The series that were deleted. Their results are left to the points of the new series."""
-        self.open_windows = set()
-        """The series and windows in which a DELETE has named a lost point that may or may not have expired."""
+        self.maybe_counted = set()
+        """The lost points that a DELETE has named. They still count only if they had expired, which is not known."""
         self.lost_spans = []
         self.backups = []
         self.ttl_ms = None
@@ -103,6 +103,7 @@ class Story:
         refusal = self.edge.attempt(text, node or self.random.choice(self.edge.nodes))
         if refusal is None:
             self.counted[series, time] = value
+            self.maybe_counted.discard((series, time))
             self.present.add((series, time))
         else:
             assert refusal.code == StatusCode.OUT_OF_TTL_ERROR or isinstance(refusal, TooManySeries), refusal
@@ -126,7 +127,7 @@ class Story:
                 if key in before or key[1] > self.expired:
                     del self.counted[key]
                 elif any(lost.first <= key[1] <= lost.last for lost in self.lost_spans):
-                    self.open_windows.add((key[0], key[1] - key[1] % FINE_MS))
+                    self.maybe_counted.add(key)
 
     def delete_at_lagging_node(self):
         """The replica has not heard of the new series below the pump."""
@@ -205,16 +206,24 @@ class Story:
         right = 0
         for series in {series for series, _ in self.counted} - self.dropped:
             found = self.edge.points(f"root.fine.{series.removesuffix('.s')}")
-            expected = {}
-            for time in (time for own, time in self.counted if own == series):
-                expected[time - time % FINE_MS] = expected.get(time - time % FINE_MS, 0) + self.counted[series, time]
+            expected = self.possible_results(series)
             for time in {*expected, *found}:
                 is_listed = any(loss.first < time + FINE_MS and time <= loss.last for loss in self.edge.queries.losses)
-                is_right = expected.get(time) == found.get(time)
-                is_named = (series, time) in self.open_windows
-                assert is_right or is_listed or is_named, f"the result of {series} at {time - self.edge.start} {GONE}"
+                is_right = found.get(time) in expected.get(time, {None})
+                assert is_right or is_listed, f"the result of {series} at {time - self.edge.start} {GONE}"
                 right += is_right
         return right
+
+    def possible_results(self, series):
+        """The sums that each window may have. None stands for no result."""
+        results = {}
+        for time in (time for own, time in self.counted if own == series):
+            window = time - time % FINE_MS
+            without_point = results.get(window, {None})
+            results[window] = {(total or 0) + self.counted[series, time] for total in without_point}
+            if (series, time) in self.maybe_counted:
+                results[window] |= without_point
+        return results
 
 
 def matches(pattern, series):
