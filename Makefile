@@ -3,6 +3,7 @@
 #                                    SCENE=grow-shrink: nodes join, leave and die; SCENE=disaster: backup and restore;
 #                                    SCENE=two-sites: a pipe over a link that fails
 #   make test                        what a newcomer runs: all tests but the slow ones
+#   make check [BASE=main]           before a commit: lint, test, and the slow tests that the changes since BASE affect
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make coverage [TESTS=tests/apps/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
 #   make mutants FILE=iotdb_cluster/... [TESTS=tests/...]   which changes of one file no quick test notices
@@ -39,6 +40,7 @@ WORKERS ?= 2
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LENGTH = $(if $(LONG),long,not long)
 FIRST ?= 1
+BASE ?= main
 QUICK := not slow and not process and not long
 TESTS ?= tests
 MARKS ?= $(QUICK)
@@ -46,7 +48,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
+.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
   test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
@@ -160,6 +162,11 @@ lint: $(VENV)/.has-test
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+# pytest exits with status 5 if the chosen directories have no slow test.
+check: lint test
+	directories=$$($(BIN)/python -m tests.affected "$(BASE)") && if [ -n "$$directories" ]; then \
+	  $(PYTEST) -m "slow and not process and not long" $$directories $(PARALLEL) || [ $$? -eq 5 ]; fi
 
 verify: lint test test-slow
 
