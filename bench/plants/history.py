@@ -19,7 +19,7 @@ from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
-from iotdb_cluster.storage.timeseries.jobs.flush import file_name
+from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups

@@ -13,7 +13,7 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull, RequestError
-from iotdb_cluster.storage.timeseries.jobs.flush import file_name
+from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.system.ballast import BALLAST_DIRECTORY
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.clusters import address, report_of

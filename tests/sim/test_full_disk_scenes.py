@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
 from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.storage.timeseries.jobs.flush import file_name
+from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.helpers.sizes import MIB

@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.errors import DiskNearlyFull
-from iotdb_cluster.storage.timeseries.jobs.flush import Job
+from iotdb_cluster.storage.timeseries.jobs.job import Job
 from tests.sim.cluster.scene import Scene
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,8 @@ from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
 from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob, Job
+from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
+from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex

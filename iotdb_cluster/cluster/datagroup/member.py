@@ -33,7 +33,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.moves import GroupStep
 from iotdb_cluster.storage.partition.moves import GroupSlots
 from iotdb_cluster.storage.partition.slots import SlotMap
-from iotdb_cluster.storage.timeseries.jobs.flush import Job
+from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.buckets import BucketSplit

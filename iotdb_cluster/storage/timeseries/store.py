@@ -7,7 +7,7 @@ import pyarrow as pa
 from iotdb_cluster.errors import Busy, StorageGroupUnknown
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging

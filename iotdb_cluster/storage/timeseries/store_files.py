@@ -6,7 +6,7 @@ from functools import partial
 
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.timeseries.jobs.choice import mixed_files
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.snapshots import (
     StoreSnapshot,
     restricted,

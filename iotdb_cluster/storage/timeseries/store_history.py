@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCach
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet

@@ -10,8 +10,9 @@ from iotdb_cluster.errors import Busy
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
-from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job
+from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask
 from iotdb_cluster.storage.timeseries.jobs.install import InstallJob, InstallTask
+from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim

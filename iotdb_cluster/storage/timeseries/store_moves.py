@@ -14,8 +14,8 @@ from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import converted_move
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.move_content import (
     MoveContent,
     TranslatedMove,

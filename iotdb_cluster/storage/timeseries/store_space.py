@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 
 from iotdb_cluster.storage.timeseries.jobs.choice import Usable
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
 from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey

@@ -15,7 +15,7 @@ from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, pieces_of
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex

@@ -8,7 +8,7 @@ from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, first_visible_series, pieces_of
-from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog

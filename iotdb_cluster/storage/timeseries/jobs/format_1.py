@@ -20,7 +20,7 @@ from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_prefix, staged_name
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion

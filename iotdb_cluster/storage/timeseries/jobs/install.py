@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
-from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS

@@ -8,9 +8,9 @@ import structlog
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.jobs.check import current_list, data_files_in, file_number
-from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.storage.timeseries.jobs.found_files import FoundFile, describe_file, manifest_of
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.jobs.move_staging import recorded_moves

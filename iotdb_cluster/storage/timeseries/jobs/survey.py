@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.errors import FileDamaged
-from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
