@@ -281,6 +281,10 @@ class DiskNearlyFull(RequestError):
     code = StatusCode.DISK_SPACE_INSUFFICIENT_ERROR
 
 
+class MemoryNotFlushed(DiskNearlyFull):
+    """Memory is full, and its flush fails. As with a full disk, collectors keep their points and repeat the write."""
+
+
 class TooManySeries(RequestError):
     """New series would exceed `series_memory_limit_mb`.
 

@@ -86,6 +86,7 @@ WORKLOADS = {
     "joined": Workload(age.joined),
     "loaded": Workload(age.loaded, beside=()),
     "steady": Workload(age.steady, (3,), release_nodes=3),
+    "long_load": Workload(wear.long_load, (3,), release_nodes=3),
     "late": Workload(wear.late),
     "wear": Workload(wear.wear),
     "weighted": Workload(weighted.weighted, beside=("duckdb",)),

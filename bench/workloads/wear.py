@@ -1,4 +1,4 @@
-"""How much a node writes to its disk, compared with what it gets."""
+"""How much a node writes to its disk, compared with what it gets, and what its flushes and merges cost."""
 
 import os
 import time
@@ -22,6 +22,9 @@ SECTOR_BYTES = 512
 ON_TIME = "all on time"
 LATE_DEVICE = "one device 8 hours late"
 FUTURE_ROW = "after one row ten years ahead"
+
+LOADS = {"5,000 points a request": (1, 8_000), "100,000 points a request": (20, 600)}
+"""The rows of each device in a request, and the number of requests."""
 
 
 def late(run: Run) -> None:
@@ -49,6 +52,21 @@ def _bytes_of_hours(cluster: Cluster, case: str, hours: int) -> int:
     written = node.io_counters().write_chars - before
     cluster.query_ms("SELECT count(s0) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
     return int(written)
+
+
+def long_load(run: Run) -> None:
+    """The CPU time of all nodes for a long load, with its flushes, its merges and their proofs."""
+    devices = range(5 * DEVICES)
+    for case, (seconds, requests) in LOADS.items():
+        for cluster in run.clusters:
+            cluster.restart(empty=True)
+            before_s = cluster.cpu_s()
+            rows = 0
+            for request in range(run.scaled(requests)):
+                rows += _insert(cluster, devices, BEGIN_MS + 1_000 * (request * seconds + np.arange(seconds)))
+            cluster.flush()
+            run.add(f"{case}, CPU ns a point", cluster, 1e9 * (cluster.cpu_s() - before_s) / (rows * len(NAMES)))
+            cluster.query_ms("SELECT count(s0) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
 
 
 def _insert(cluster: Cluster, devices: range, times: ArrayLike) -> int:

@@ -14,6 +14,7 @@ from iotdb_cluster.types.schema import DataType
 from tests.apps.backup.conftest import Server, command
 from tests.nodes.rig import one_node
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
+from tests.storage.timeseries.conftest import run
 from tests.storage.timeseries.content_hash import indexed_files
 from tests.storage.timeseries.replicas import Source, copy
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -44,11 +45,6 @@ def points_in(store):
 def apply(store, *plans):
     for plan in plans:
         store.apply(EntryId(store.applied.term, store.applied.index + 1), plan)
-
-
-def run(job):
-    job.run()
-    job.finish()
 
 
 def test_the_fixture_has_a_broken_file_of_each_form():

@@ -12,11 +12,11 @@ from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.errors import ReleaseTooOld, RequestError, UnreadableEntry
 from iotdb_cluster.storage.logstore import identity, segment, snapshots
-from iotdb_cluster.storage.timeseries.parquet import writer
-from iotdb_cluster.storage.timeseries.parquet.format import FORMAT_KEY, footer_texts
+from iotdb_cluster.storage.timeseries.parquet.format import FORMAT_KEY, Footer
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.sim.cluster.scene import Scene
+from tests.storage.timeseries.faulty_jobs import without_proofs
 from tests.upgrade.opened import Opened
 from tests.upgrade.stores import opened, stored
 
@@ -80,7 +80,9 @@ def test_a_data_file_of_a_later_release_is_not_damage():
     disk = Opened("format1-one-files-stopped").nodes[0].disk
     later_format = {FORMAT_KEY: "iotdb-cluster sealed 9"}
     with pytest.MonkeyPatch.context() as later_release:
-        later_release.setattr(writer, "footer_texts", lambda *given: footer_texts(*given) | later_format)
+        texts = Footer.texts
+        later_release.setattr(Footer, "texts", lambda footer: texts(footer) | later_format)
+        without_proofs(later_release.setattr)
         # This start converts the files, and then refuses what it has written.
         with pytest.raises(ReleaseTooOld):
             opened(disk)

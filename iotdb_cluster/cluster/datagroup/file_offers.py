@@ -122,6 +122,8 @@ class FileOffers:
             raise UnknownGroup(f"the slots of move {number} are not here yet")
         if fenced and not member.slots.in_slots(slots):
             return OfferedMove(MoveContent(member.applied).encode())
+        if not fenced and (refusal := member.flushing.move_refusal()) is not None:
+            raise refusal  # With the bulk, the fence would go up, and writers would wait for that job in vain.
         member.store.check_split(member.slots.in_slots(slots))
         if fenced:
             await member.flushing.flush_up_to(member.moves.fence_index(number), deadline)

@@ -101,6 +101,12 @@ class FlushTiming:
         is_small = 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES
         return is_small and self._space.worthwhile_bytes(self.flushed_at_ms) is not None
 
+    @property
+    def is_memory_full(self) -> bool:
+        """True if the points, or the entries that the log keeps for them, have reached their limit."""
+        store = self._member.store
+        return store.memory_bytes > store.memtable_limit_bytes or self._is_log_too_long()
+
     def _has_filled_own_share(self) -> bool:
         member, store = self._member, self._member.store
         filled = PHASES * store.memory_bytes // store.memtable_limit_bytes

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
-from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
+from iotdb_cluster.errors import Fault, JobFailed, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.jobs.job import Job
@@ -63,6 +63,8 @@ class Flusher:
         self._compactions = CompactionTiming(member.context.clock.now_ms())
         self._checked_room = 0
         """The bytes that a compaction could use at the last search."""
+        self._is_memory_full = False
+        """Kept up to date only while a job fails."""
 
     @property
     def is_busy(self) -> bool:
@@ -73,8 +75,30 @@ class Flusher:
     def is_quick_to_flush(self) -> bool:
         return not self.is_busy and self._flushes.is_quick
 
+    @property
+    def is_stuck(self) -> bool:
+        """True if the last flush has failed, and memory has reached its limit. For any thread."""
+        return self._member.store.failed_jobs.flush is not None and self._is_memory_full
+
+    def move_refusal(self) -> JobFailed | None:
+        """The error if a job fails that this replica must run as the source of a move. For any thread."""
+        store = self._member.store
+        if store.failed_jobs.flush is not None:
+            return self._failure_of("flush")
+        return self._failure_of("compaction") if store.failed_jobs and store.needs_split else None
+
+    def _failure_of(self, job: str) -> JobFailed:
+        """The cause may name series that the caller must not see."""
+        member = self._member
+        return JobFailed(
+            f"node {member.context.me.identifier} has given up a {job} of data group {member.group}, because it would "
+            "have lost or changed points. Nothing is lost; 'iotdb-cluster status' says what to do"
+        )
+
     def after_turn(self) -> None:
         """Begin the next job, if one is due."""
+        if self._member.store.failed_jobs.by_input:
+            self._after_failure()
         if self.is_busy or self._flushes.may_skip_turn():
             return
         self._update_store()
@@ -86,15 +110,19 @@ class Flusher:
         elif not self._are_files_needed() and not self._reclaim():
             self._compact()
 
+    def _after_failure(self) -> None:
+        member = self._member
+        self._is_memory_full = self._flushes.is_memory_full
+        if member.store.failed_jobs.advance(member.context.clock.now_ms()):
+            self._compactions.reopen(*Search)
+
     def _are_files_needed(self) -> bool:
         """True while a follower may pull the files of an install in the log, or a copy counts on keeping files."""
         return bool(self._member.installs) or self._member.store.history.is_copying
 
     def _update_store(self) -> None:
-        """Tell the store the format and the planned moves, which decide how it writes its files, and the time."""
+        """Tell the store the format and the planned moves, which decide how it writes its files."""
         member, store = self._member, self._member.store
-        if store.failed_jobs and store.failed_jobs.advance(member.context.clock.now_ms()):
-            self._compactions.reopen(*Search)
         if store.use_format(member.cluster_format):
             self._compactions.reopen(Search.ALL_WORK)
         has_new_splits = store.use_splits(self._splits(member.group))
@@ -110,8 +138,9 @@ class Flusher:
         self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
 
     def _refuses_flush(self) -> bool:
-        """True if a flush does not fit on the disk. Those who wait for it get the error."""
-        refusal = self._space.flush_refusal()
+        """True if a flush has failed lately, or does not fit on the disk. Those who wait for it get the error."""
+        failed = self._member.store.failed_jobs.flush
+        refusal = self._failure_of("flush") if failed is not None and failed.is_paused else self._space.flush_refusal()
         if refusal is None:
             return False
         waiters, self._waiters = self._waiters, []
@@ -226,7 +255,10 @@ class Flusher:
     def _finish(self, job: Job) -> None:
         if isinstance(job, FlushJob):
             self._flushes.note_end()
-        job.finish()
+        try:
+            job.finish()
+        except JobFailed:
+            self._after_failure()  # The store has logged the failure, and keeps it for `status`.
         # The next job must not count on the room that this one has used.
         self._member.room.measure()
         self._member.log_keeper.shorten()

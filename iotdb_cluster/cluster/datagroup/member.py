@@ -122,10 +122,10 @@ class DataGroupMember(RaftMember):
         )
         self._hooks = hooks
         self.installs = LoggedInstalls(raft.log)
-        self.room = DiskRoom(context, self.group)
+        self.room = DiskRoom(context, self.group, lambda: self.flushing.is_stuck)
         self.log_keeper = LogKeeper(self, hooks.sender)
         self._archive_sender = ArchiveSender(self, self.log_keeper.archive, hooks.sender)
-        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, hooks.splits)
+        self.flushing: Flusher = Flusher(self, hooks.sender, hooks.is_fence_up, hooks.splits)
         self.moves = GroupMoveState(
             self,
             self.slots,

@@ -7,12 +7,14 @@ half of the reserve, a follower refuses even inserts from its leader, and jobs t
 The lower half of the reserve is for the way out: for deletions, and for the jobs that free their space.
 """
 
+from collections.abc import Callable
+
 import structlog
 
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.errors import DiskNearlyFull, MalformedInput
+from iotdb_cluster.errors import DiskNearlyFull, MalformedInput, MemoryNotFlushed
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
@@ -73,9 +75,13 @@ def _plan_kind(entry: Entry) -> bytes:
 
 
 class DiskRoom:
-    """The free space on the disks of a group's members, as one member knows it."""
+    """The free space on the disks of a group's members, as one member knows it.
 
-    def __init__(self, context: Context, group: GroupId) -> None:
+    A member whose memory is full, and whose flush fails, cannot store further points either. So it counts as full.
+    """
+
+    def __init__(self, context: Context, group: GroupId, is_flush_stuck: Callable[[], bool]) -> None:
+        self._is_flush_stuck = is_flush_stuck
         self._context = context
         self._group = group
         self._reserve_bytes = context.settings.disk_reserve_mb * MIB
@@ -89,6 +95,8 @@ class DiskRoom:
         self._leader_commit: LogIndex = 0
         self._committed_at_ms = 0
         self._floor_bytes: int | None = None
+        self._unflushed_refusal: tuple[LogIndex, int] | None = None
+        """The leader's commit index when this follower last refused inserts for its memory, and since when it does."""
 
     def refusal(self, raft: Raft) -> DiskNearlyFull | None:
         """The error for new writes on this leader, or None. Deletes are always allowed. For any thread."""
@@ -96,6 +104,8 @@ class DiskRoom:
         if free_bytes < self._reserve_bytes:
             reserve_mb = self._reserve_bytes // MIB
             return DiskNearlyFull(f"{free_bytes // MIB} MB are free, disk_reserve_mb is {reserve_mb}: make room")
+        if self._is_flush_stuck():
+            return self._not_flushed()
         if not self._full_until_ms:
             return None
         now_ms = self._context.clock.now_ms()
@@ -108,13 +118,14 @@ class DiskRoom:
         if membership.has_quorum(live) and not membership.has_quorum(live - full):
             names = ", ".join(map(str, sorted(full & live)))
             return DiskNearlyFull(
-                f"the disks of nodes {names} are nearly full, and the others are no quorum: make room"
+                f"the disks of nodes {names} are nearly full, and the others are no quorum: make room. "
+                "If they have room, their flushes fail, and 'iotdb-cluster status' says what to do"
             )
         return None
 
     def should_hand_over(self, now_ms: int) -> bool:
         """True if this leader's disk is nearly full, and the others have had time to report that theirs are, too."""
-        if not self.is_short:
+        if not (self.is_short or self._is_flush_stuck()):
             self._short_leader_since_ms = None
             return False
         if self._short_leader_since_ms is None:
@@ -139,6 +150,8 @@ class DiskRoom:
         A deletion cannot overtake the inserts before it. So a follower takes them if a deletion comes with them. It
         also takes them if the group stands still, because then no deletion may be committed without this follower.
         """
+        if self._is_flush_stuck() and self._refuses_for_memory(request):
+            return self._not_flushed()
         if self.spare_bytes() >= 0:
             self._log_change(is_refusing=False)
             return None
@@ -152,6 +165,25 @@ class DiskRoom:
             return None
         self._log_change(is_refusing=True)
         return DiskNearlyFull(f"{self._free_bytes // MIB} MB are free: this member refuses inserts from its leader")
+
+    def _refuses_for_memory(self, request: AppendRequest) -> bool:
+        """A follower takes inserts only if the group cannot commit them without it, because reads would stop, too.
+
+        These are few: the leader refuses further writes once it has heard that its quorum is full.
+        """
+        if _INSERTS.isdisjoint(map(_plan_kind, request.entries)):
+            return False
+        now_ms = self._context.clock.now_ms()
+        if self._unflushed_refusal is None or self._leader_commit > self._unflushed_refusal[0]:
+            self._unflushed_refusal = self._leader_commit, now_ms
+        commit_index, since_ms = self._unflushed_refusal
+        return request.prev.index < commit_index or now_ms - since_ms < STANDSTILL_MS
+
+    def _not_flushed(self) -> MemoryNotFlushed:
+        return MemoryNotFlushed(
+            f"the memory of node {self._context.me.identifier} is full, because its flushes fail. "
+            "All earlier writes are safe; 'iotdb-cluster status' says what to do"
+        )
 
     def misses_entries(self, raft: Raft) -> bool:
         """True if this follower lacks committed entries, and has too little room to take them as usual."""
@@ -220,7 +252,7 @@ class DiskRoom:
         self._reported_to = leader
         self._reported_at_ms = now_ms
         address = self._context.address_book.find(leader)
-        if address is not None and self.is_short:
+        if address is not None and (self.is_short or self._is_flush_stuck()):
             self._context.peers.tell_nearly_full(address, self._group)
 
     def free_bytes(self) -> int:

@@ -35,7 +35,15 @@ from iotdb_cluster.cluster.replication.context import Context, Submit
 from iotdb_cluster.cluster.replication.group_client import GroupClient, LocalMember
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.errors import Corruption, DirectoryUnfit, DiskNearlyFull, OutcomeUnknown, RequestError, UnfitReplica
+from iotdb_cluster.errors import (
+    Corruption,
+    DirectoryUnfit,
+    DiskNearlyFull,
+    JobFailed,
+    OutcomeUnknown,
+    RequestError,
+    UnfitReplica,
+)
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport
@@ -390,7 +398,7 @@ class ClusterNode:
         if not self._settings.flush_interval_s:
             return
         deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
-        with suppress(OutcomeUnknown, DiskNearlyFull):
+        with suppress(OutcomeUnknown, DiskNearlyFull, JobFailed):
             for member in list(self.groups):
                 if member.flushing.is_quick_to_flush:
                     await member.flushing.flush_up_to(member.applied.index, deadline)

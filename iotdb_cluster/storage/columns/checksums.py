@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.sparse import SparseColumns
-from iotdb_cluster.storage.columns.values import DECIMALS, Values, native
+from iotdb_cluster.storage.columns.values import DECIMALS, Times, Values, native
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -53,24 +53,42 @@ def checksum_of(rows: DeviceRows) -> Checksum:
     """The checksum of all points of some rows, with their devices. No device may have two rows with one time."""
     if not len(rows):
         return Checksum()
-    devices = np.frombuffer(b"".join([_digest(device.encode()) for device in rows.devices]), "<u8")
-    row_hashes = _mixed(_mixed(rows.times.astype(np.uint64)) + devices.repeat(rows.counts))
+    of_rows = row_hashes(device_hashes(rows.devices).repeat(rows.counts), rows.times)
     if isinstance(rows.columns, SparseColumns):
-        hashes = _sparse_hashes(row_hashes, rows.columns)
+        hashes = _sparse_hashes(of_rows, rows.columns)
     else:
-        hashes = (_hashes(row_hashes, key, column) for key, column in rows.columns.items())
+        hashes = (_hashes(of_rows, key, column) for key, column in rows.columns.items())
     return sum((Checksum(0, int(each.sum(dtype=np.uint64))) for each in hashes), Checksum(rows.points))
 
 
-def _sparse_hashes(row_hashes: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
+def device_hashes(devices: Sequence[str]) -> Hashes:
+    return np.frombuffer(b"".join([_digest(device.encode()) for device in devices]), "<u8")
+
+
+def row_hashes(of_devices: Hashes, times: Times) -> Hashes:
+    """A hash of the device and the time of each row."""
+    return _mixed(_mixed(times.astype(np.uint64)) + of_devices)
+
+
+def salts_of(keys: Sequence[ColumnKey]) -> Hashes:
+    """A hash of each measurement and type."""
+    return np.array([_salt(key) for key in keys], np.uint64)
+
+
+def point_hashes(of_rows: Hashes, salts: Hashes | np.uint64, values: Values, data_type: DataType) -> Hashes:
+    """A hash of each value with its row and its salt. One salt may stand for all."""
+    hashes = bits_of_values(values, data_type)
+    hashes += of_rows ^ salts
+    return _mixed(hashes)
+
+
+def _sparse_hashes(of_rows: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
     """The same hashes as those of `_hashes`, without a cell for each row and column."""
     for data_type, cells in columns.cells.items():
         salts = np.zeros(len(cells.names), np.uint64)
         used = cells.used
-        salts[used] = np.array([_salt((cells.names[at], data_type)) for at in used], np.uint64)
-        hashes = bits_of_values(cells.values, data_type)
-        hashes += row_hashes[cells.rows] ^ salts[cells.columns]
-        yield _mixed(hashes)
+        salts[used] = salts_of([(cells.names[at], data_type) for at in used])
+        yield point_hashes(of_rows[cells.rows], salts[cells.columns], cells.values, data_type)
 
 
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
@@ -92,9 +110,7 @@ def _digests(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.int
 
 def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:
     """0 for a row without a value."""
-    hashes = bits_of_values(column.values, key[1])
-    hashes += mixed_times ^ _salt(key)
-    _mixed(hashes)
+    hashes = point_hashes(mixed_times, _salt(key), column.values, key[1])
     if column.valid is not None:
         hashes *= column.valid
     return hashes

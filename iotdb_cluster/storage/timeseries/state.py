@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from threading import Lock
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 import numpy as np
 
@@ -31,7 +31,7 @@ from iotdb_cluster.storage.timeseries.memory.deletions import (
     concerns,
     without_deleted,
 )
-from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, arrays_of_rows
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable, RowShape, arrays_of_rows
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
@@ -82,6 +82,15 @@ from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import former_types, with_watch
 
 
+class Unflushed(NamedTuple):
+    """What has accumulated in a `StoreState` between the beginnings of two flushes, besides points."""
+
+    journal: SchemaJournal
+    deletes: int
+    removable_bytes: int
+    has_dropped_files: bool
+
+
 class StoreState:
     """The state of a data group in memory.
 
@@ -124,6 +133,30 @@ class StoreState:
             self.deletions = DeletionList(manifest.deletions)
             self.next_deletion = manifest.next_deletion
             self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
+
+    def freeze(self) -> Unflushed:
+        """Set everything apart that a flush will write. New points go to new memory tables."""
+        unflushed = Unflushed(self.journal, self.deletes, self.removable_bytes, self.has_dropped_files)
+        with self.lock:
+            for database in self.databases.values():
+                database.frozen, database.active = database.active, MemoryTable()
+            self.frozen_bytes, self.active_bytes = self.active_bytes, 0
+            self.journal = SchemaJournal()
+            self.deletes = 0
+            self.removable_bytes = 0
+            self.has_dropped_files = False
+        return unflushed
+
+    def thaw(self, unflushed: Unflushed) -> None:
+        """Undo `freeze`. What was applied since then stays, and counts as later."""
+        with self.lock:
+            for database in self.databases.values():
+                self.active_bytes += database.active.put_back(database.frozen)
+            self.frozen_bytes = 0
+            self.journal.put_back(unflushed.journal)
+            self.deletes += unflushed.deletes
+            self.removable_bytes += unflushed.removable_bytes
+            self.has_dropped_files |= unflushed.has_dropped_files
 
     def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
         """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.

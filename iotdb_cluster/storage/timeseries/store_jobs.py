@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 from math import inf
 
 import structlog
 
-from iotdb_cluster.errors import Busy
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED
+from iotdb_cluster.errors import Busy, JobFailed
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask
@@ -15,6 +16,7 @@ from iotdb_cluster.storage.timeseries.jobs.install import InstallJob, InstallTas
 from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.jobs.snapshots import (
     StoreSnapshot,
@@ -23,6 +25,8 @@ from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, Surv
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.failed_jobs import MEMORY
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.schema.file import (
@@ -30,6 +34,7 @@ from iotdb_cluster.storage.timeseries.schema.file import (
     frozen_schema,
 )
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.state import Unflushed
 from iotdb_cluster.storage.timeseries.store_files import StoreFiles, Submit
 from iotdb_cluster.storage.timeseries.store_history import recent_deletions
 from iotdb_cluster.types.disk import Disk, WaitingSpace
@@ -80,6 +85,13 @@ class StoreJobs(StoreFiles):
         later = [d for d in self._state.deletions.all() if d.number >= manifest.next_deletion]
         self._state.deletions = DeletionList((*manifest.deletions, *later))
 
+    def _remember_checksums(
+        self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet
+    ) -> None:
+        """A proof has read these files, so copies and comparisons need not. For the thread of a job."""
+        if supports(self._place.settings.format, Feature.PERIOD_CHECKSUMS):
+            self.history.checksums_of(database, widened).remember_proved(written, files)
+
     # -- flushes
 
     def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
@@ -106,19 +118,14 @@ class StoreJobs(StoreFiles):
         assert covered.index >= self._applied.index, f"{covered} is before {self._applied}, which was applied"
         state = self._state
         base = self._manifest
-        with state.lock:
-            for database in state.databases.values():
-                database.frozen, database.active = database.active, MemoryTable()
-            state.frozen_bytes, state.active_bytes = state.active_bytes, 0
-            state.deletes = state.removable_bytes = 0
-            state.has_dropped_files = False
+        unflushed = state.freeze()
         self._is_flush_requested = False
         self._chooser.note_flush(base.next_version, self.space.file_bytes)
         owners = {path: state.databases[path] for path in sorted(state.databases)}
         databases = tuple(
             DatabaseToFlush(it.path, it.files, it.frozen, it.take_deleted_spans()) for it in owners.values()
         )
-        schema_changes: Iterable[Change] = state.journal.take()
+        schema_changes: Iterable[Change] = unflushed.journal.changes
         page_files = self._catalog.page_files
         if repaired := self.catalog.damage:
             page_files = {}
@@ -145,7 +152,15 @@ class StoreJobs(StoreFiles):
             version=base.next_version,
             widened=state.schema.widened,
         )
-        job = FlushJob(self._place, task, self._access, lambda: self._finish_flush(task, owners), self._end_job)
+        job = FlushJob(
+            self._place,
+            task,
+            self._access,
+            on_finish=lambda: self._finish_flush(task, owners),
+            on_end=self._end_job,
+            on_failure=partial(self._undo_flush, task, owners, unflushed),
+            on_proved=partial(self._remember_checksums, task.widened),
+        )
         self._job = job
         return job
 
@@ -161,7 +176,19 @@ class StoreJobs(StoreFiles):
         self._adopt(task.catalog)
         self._widened = task.widened
         self.catalog.note_rewritten(task.repaired)
+        self.failed_jobs.forget([MEMORY])
         self._submit(task.forget_memory)
+
+    def _undo_flush(
+        self, task: FlushTask, owners: Mapping[str, Database], unflushed: Unflushed, failure: JobFailed
+    ) -> None:
+        """Go on as if the flush had never begun. `covered` has not changed, so the log keeps its entries."""
+        self._state.thaw(unflushed)
+        for database in task.databases:
+            owners[database.path].deleted_spans += database.deleted_spans
+        self._is_flush_requested = True
+        self.failed_jobs.note([MEMORY], failure.message)
+        log.error("flush_failed", directory=self._place.directory, reason=failure.message)
 
     # -- compaction
 
@@ -264,17 +291,19 @@ class StoreJobs(StoreFiles):
             self._access,
             on_finish=lambda: self._finish_compaction(task, owner),
             on_end=self._end_job,
+            on_failure=partial(self._pause, choice),
+            on_proved=partial(self._remember_checksums, task.widened),
             should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
         )
         self._job = job
         return job
 
+    def _pause(self, choice: Choice, failure: JobFailed) -> None:
+        inputs = [file.directory_path for file in choice.files]
+        self.failed_jobs.note(inputs, failure.message)
+        log.error("compaction_failed", directory=self._place.directory, files=inputs, reason=failure.message)
+
     def _finish_compaction(self, task: CompactionTask, owner: Database) -> None:
-        if task.failure is not None:
-            inputs = [file.directory_path for file in task.choice.files]
-            failed = self.failed_jobs.note(inputs, task.failure.message)
-            log.error("compaction_failed", directory=self._place.directory, files=inputs, reason=failed.reason)
-            return
         if task.catalog is None:
             is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
@@ -324,6 +353,7 @@ class StoreJobs(StoreFiles):
         self._state.restore(task.catalog, task.schema)
         self._applied = task.catalog.root.covered
         self._widened = task.schema.widened
+        self.failed_jobs.forget([MEMORY])
         self._adopt(task.catalog)
         # The next flush removes the files of a move that ended during the install.
         self._is_flush_requested = bool(self._moves.ended)

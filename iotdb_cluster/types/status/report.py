@@ -191,6 +191,8 @@ class FailedJobReport:
     header: NodeId
     attempts: int
     retry_in_ms: int
+    refuses_writes: bool = False
+    """True for a flush, once the memory is full."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -478,6 +480,7 @@ class Report:
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
     failed_compactions: tuple[FailedJobReport, ...] = ()
+    failed_flushes: tuple[FailedJobReport, ...] = ()
 
     @property
     def meta(self) -> GroupReport | None:

@@ -16,7 +16,7 @@ def room_with(free_mb, may_expiry_wait):
         clock=SimpleNamespace(now_ms=lambda: 0),
         may_expiry_wait=may_expiry_wait,
     )
-    return DiskRoom(context, 1)
+    return DiskRoom(context, 1, is_flush_stuck=lambda: False)
 
 
 @pytest.mark.parametrize(

@@ -30,6 +30,7 @@ class CountingDisk(MemoryDisk):
 
     def forget_counts(self):
         self.opened = set()
+        self._existing = set(self.files)
         self.written = Counter()
         self.reads = []
         """The path and the size of each read, and of each file that was mapped."""
@@ -37,6 +38,11 @@ class CountingDisk(MemoryDisk):
     @property
     def opened_data_files(self):
         return {path for path in self.opened if path.endswith(".parquet")}
+
+    @property
+    def opened_older_files(self):
+        """Those that existed when the counts began. A job also reads back what it has written."""
+        return self.opened_data_files & self._existing
 
     @property
     def written_pages(self):

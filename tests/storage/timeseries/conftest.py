@@ -19,6 +19,13 @@ from tests.storage.timeseries.timeseries_model import create
 DIRECTORY = "data/7"
 
 
+def run(job: Any) -> None:
+    try:
+        job.run()
+    finally:
+        job.finish()
+
+
 class Bench:
     """A store with its disk; `write` logs one plan after the other."""
 
@@ -51,9 +58,7 @@ class Bench:
         return set(self.disk.files) - schemas
 
     def flush(self) -> None:
-        job = self.store.begin_flush(EntryId(1, self.index), b"")
-        job.run()
-        job.finish()
+        run(self.store.begin_flush(EntryId(1, self.index), b""))
 
     @property
     def indexes(self) -> list[FileIndex]:
@@ -77,8 +82,7 @@ class Bench:
         job = self.store.begin_compaction()
         if job is None:
             return False
-        job.run()
-        job.finish()
+        run(job)
         return True
 
 

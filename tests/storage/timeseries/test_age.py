@@ -67,7 +67,7 @@ def test_a_flush_and_its_choice_touch_only_the_latest_partition(partitions, exam
     write_rows(bench, "a", [partitions * ROWS + 1])
     bench.flush()
     assert [] == settle(bench)
-    assert (set(), []) == (bench.disk.opened_data_files, bench.disk.written_pages)
+    assert (set(), []) == (bench.disk.opened_older_files, bench.disk.written_pages)
     assert {(partitions * ROWS, partitions * ROWS + ROWS - 1)} == set(examined)
 
 
@@ -107,7 +107,7 @@ def test_the_expiry_of_one_device_looks_only_at_the_times_that_are_new_to_it():
         bench.write(ExpirePlan("root.sg", LEAST_TIME, (("root.sg.a", until),)))
         bench.flush()
         settle(bench)
-    assert 1 == len(bench.disk.opened_data_files)
+    assert 1 == len(bench.disk.opened_older_files)
     assert list(range(31 * ROWS, OLD * ROWS + 1)) == times_of(bench, "a.v")
     assert [("root.sg.b",)] * 31 == [index.devices for index in bench.indexes if index.extent_of(0)[2] < 31 * ROWS]
 

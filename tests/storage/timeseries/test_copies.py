@@ -229,6 +229,8 @@ def test_a_damaged_file_costs_its_own_times(is_noticed):
     if is_noticed:
         absence.catch_up()  # its checksum is known from now on
         absence.follower.store.note_damage(path, "a test")
+    else:
+        absence.follower.reopen()  # forgets the checksums of its proofs
     absence.follower.disk.write_durably(f"{DIRECTORY}/{path}", content[:10] + b"!" + content[11:])
     assert [2, 3] == absence.catch_up()
 

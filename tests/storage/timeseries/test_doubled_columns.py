@@ -1,12 +1,14 @@
 """The columns of a sparse file of 0.8.0 are found exactly, or not at all. `tests/upgrade` has files of that release."""
 
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.parquet import writer
 from iotdb_cluster.storage.timeseries.parquet.file_layout import shares_of_file
+from iotdb_cluster.storage.timeseries.parquet.format import Footer
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.precision import Precision
@@ -18,13 +20,15 @@ I, L, D = DataType.INT32, DataType.INT64, DataType.DOUBLE  # noqa: E741
 
 
 def filled_columns(filled, empty):
-    """Write a file past the check of its signature, and return the columns that a reader finds filled."""
+    """Write a file as 0.8.0 did, and return the columns that a reader finds filled."""
     disk = MemoryDisk()
     plan = writer.FilePlan(
         "data", "root.sg", "1.parquet", 1, 0, tuple(sorted(filled | empty)), Precision.MS, {}, FORMAT_9
     )
     rows = device_rows([("root.sg.d", time, {key: 1}) for time, key in enumerate(sorted(filled))])
-    file, _ = writer._SparseWriter(disk, plan, frozenset()).run([rows], only_if_dense=False)
+    listed = tuple(dict(plan.signature).items())
+    with patch.object(writer, "Footer", lambda **fields: Footer(**fields | {"signature": listed})):
+        file = writer._SparseWriter(disk, plan, frozenset()).run([rows], only_if_dense=False)
     (share,) = shares_of_file(load_index(disk, "data", file))
     return share.columns
 

@@ -12,8 +12,8 @@ from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
-from iotdb_cluster.storage.timeseries.parquet import hours, writer
-from iotdb_cluster.storage.timeseries.parquet.format import DIGITS_KEY, HOURS_KEY, PARTS_KEY, footer_texts
+from iotdb_cluster.storage.timeseries.parquet import hours
+from iotdb_cluster.storage.timeseries.parquet.format import DIGITS_KEY, HOURS_KEY, PARTS_KEY, Footer
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -22,6 +22,7 @@ from iotdb_cluster.types.plans import DeletePlan, ExpirePlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aggregates import PLAIN, aggregated
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
+from tests.storage.timeseries.faulty_jobs import without_proofs
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import tablet
 
@@ -157,6 +158,7 @@ def test_only_parts_with_deleted_or_replaced_points_are_decoded(decoded, plan, t
     new, old = filled(), filled(format=FORMAT_4)
     new.write(plan)
     old.write(plan)
+    decoded.clear()
     found = answers(new, DAYS)
     assert touched == decoded
     assert_same(answers(old, DAYS), found)
@@ -169,6 +171,7 @@ def test_only_devices_with_enough_points_have_hours(bench_over, decoded):
         bench.device(f"root.sg.{device}", v=D)
         bench.write(tablet(f"root.sg.{device}", {"v": (D, [0.5] * 1_440)}, range(0, 1_440 * step, step)))
     bench.flush()
+    decoded.clear()
     series = {"root.sg.fast.v": D, "root.sg.slow.v": D}
     found = aggregated(bench.store, series, {Function.SUM}, (0, 5 * DAY - 1), Windows(0, 5 * DAY - 1, 12 * HOUR, DAY))
     assert [[360.0], [72.0] * 5] == list(found.values())
@@ -232,10 +235,14 @@ def test_impossible_hours_with_right_checksums_are_damage(bench_over, monkeypatc
         return pack(given)
 
     monkeypatch.setattr(hours, "pack", lying)
+    without_proofs(monkeypatch.setattr)
     bench = one_series(bench_over)
     with pytest.raises(FileDamaged, match="statistics"):
         daily_sums(bench)
     assert bench.store.damage is not None
+
+
+TRUE_TEXTS = Footer.texts
 
 
 def parts(*table):
@@ -243,9 +250,9 @@ def parts(*table):
 
 
 def segment_with(**changes):
-    def changed(index):
-        segments = (index.hours.segments[0]._replace(**changes),)
-        return footer_texts(replace(index, hours=replace(index.hours, segments=segments)), np.zeros(0), {})[HOURS_KEY]
+    def changed(footer):
+        segments = (footer.hours.segments[0]._replace(**changes),)
+        return TRUE_TEXTS(replace(footer, hours=replace(footer.hours, segments=segments)))[HOURS_KEY]
 
     return changed
 
@@ -274,10 +281,8 @@ def segment_with(**changes):
     ],
 )
 def test_an_impossible_footer_with_right_checksums_is_damage(bench_over, monkeypatch, key, text):
-    def lying(index, *others):
-        return footer_texts(index, *others) | {key: text(index)}
-
-    monkeypatch.setattr(writer, "footer_texts", lying)
+    monkeypatch.setattr(Footer, "texts", lambda footer: TRUE_TEXTS(footer) | {key: text(footer)})
+    without_proofs(monkeypatch.setattr)
     bench = one_series(bench_over)
     (path,) = bench.data_paths
     with pytest.raises(Corruption, match=path):

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.apps.backup.rescue.footers import with_series_of_files
+from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FIRST_PAUSE_MS, FORGOTTEN_AFTER_MS
 from iotdb_cluster.storage.timeseries.parquet.manifest import save_manifest
@@ -59,9 +60,17 @@ def with_deletion_of(first, last):
     return bench
 
 
+def attempt(bench):
+    """True if a job has run, whether it has failed or not."""
+    try:
+        return bench.compact()
+    except JobFailed:
+        return True
+
+
 def compact_all(bench):
     for _ in range(10):
-        if not bench.compact():
+        if not attempt(bench):
             return
     pytest.fail("compaction does not end")
 
@@ -114,7 +123,7 @@ def test_a_failed_merge_is_repeated_after_growing_pauses():
     repeated_at_ms = []
     for now_ms in range(0, 10 * FIRST_PAUSE_MS, FIRST_PAUSE_MS // 2):
         bench.store.failed_jobs.advance(now_ms)
-        if bench.compact():
+        if attempt(bench):
             repeated_at_ms.append(now_ms)
             bench.store.failed_jobs.advance(now_ms)
     assert [FIRST_PAUSE_MS, 3 * FIRST_PAUSE_MS, 7 * FIRST_PAUSE_MS] == repeated_at_ms

@@ -10,6 +10,8 @@ from iotdb_cluster.storage.columns.checksums import checksum_of
 from iotdb_cluster.storage.timeseries.history import checksums as checksums_module
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
+from iotdb_cluster.storage.timeseries.jobs import visible_files
+from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_blocks
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.periods import PeriodSummary, pair_up, sum_of
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, ExpirePlan, WidenPlan, WidenStep
@@ -56,11 +58,12 @@ def hashed(monkeypatch):
     """Counts the points that are hashed."""
     count = Counter()
 
-    def counted(rows):
-        count["points"] += rows.points
-        return checksum_of(rows)
+    def counted(blocks, deletions):
+        checksum = checksum_of_blocks(blocks, deletions)
+        count["points"] += checksum.points
+        return checksum
 
-    monkeypatch.setattr(checksums_module, "checksum_of", counted)
+    monkeypatch.setattr(visible_files, "checksum_of_blocks", counted)
     return count
 
 
@@ -72,6 +75,7 @@ def total_of(bench):
 
 def test_a_deletion_of_one_series_decodes_only_that_series(hashed):
     bench, fresh = replica(2), replica(3)
+    fresh.reopen()  # forgets the checksums of its proofs
     everything = total_of(bench).points
     for each in (bench, fresh):
         each.write(DeletePlan(GREATEST_TIME, DEVICES[0]))
@@ -87,6 +91,7 @@ def test_a_deletion_of_one_series_decodes_only_that_series(hashed):
 def test_a_saved_checksum_counts_only_under_the_same_deletions(change):
     """The files stay the same. A replica that has saved nothing gives the right checksum."""
     bench, fresh = replica(2), replica(2)
+    fresh.reopen()
     first_deletion = DeletePlan(5, DEVICES[0], 4)
     second_deletion = replace(first_deletion, **change)
     totals = [total_of(bench)]
@@ -117,6 +122,7 @@ def test_each_round_of_an_expiry_reads_only_the_period_at_its_border(hashed):
 
 def test_a_period_settles_after_a_round_without_a_change_and_complete_pages_are_skipped(monkeypatch):
     bench = Bench(MemoryDisk(), StoreSettings(page_files=2, partition_cells=40, partitions_per_day=86_400_000 // 64))
+    monkeypatch.setattr(checksums_module.PeriodChecksums, "remember_proved", lambda *_: None)
     bench.write(*SCHEMA)
     settled, history = SettledPeriods(), bench.store.history
 

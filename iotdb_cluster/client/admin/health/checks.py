@@ -70,6 +70,7 @@ CHECKS = (
     Check("partly_cut_off", Severity.FAULT, node_checks.partly_cut_off),
     Check("format_conflict", Severity.FAULT, node_checks.format_conflict),
     Check("disk_full", Severity.FAULT, space_checks.full),
+    Check("flush_failing", Severity.FAULT, file_checks.flush_failing),
     Check("file_damaged", Severity.FAULT, file_checks.damaged),
     Check("certificate_expired", Severity.FAULT, node_checks.certificate_expired),
     Check("change_stuck", Severity.FAULT, learner_checks.stuck),

@@ -46,6 +46,20 @@ def rewritten(survey: Survey) -> Iterator[Finding]:
             )
 
 
+def flush_failing(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        for job in report.failed_flushes:
+            effect = (
+                "Its memory is full, so it takes" if job.refuses_writes else "Once its memory is full, it will take"
+            )
+            yield about_node(
+                report.node,
+                f"has given up a flush in {group_name(job.header)}, because it would have lost or changed points. "
+                f"Its log keeps them, so nothing is lost. {effect} no writes for that group. "
+                + _retry_text(job, "flush_failed"),
+            )
+
+
 def compaction_failing(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         for job in report.failed_compactions:

@@ -19,6 +19,7 @@ from iotdb_cluster.protocol.payloads.moves import (
 from iotdb_cluster.storage.partition.moves import (
     Adoption,
     Move,
+    MoveBook,
     MoveStep,
     Report,
     Role,
@@ -31,6 +32,9 @@ from iotdb_cluster.types.identity import GroupId
 
 RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
 """A source waits so long for its target to report the end of a flipped move."""
+
+FAILED_SOURCE_WAIT_MS = 5_000
+"""If a job fails that a fence waits for, the other replicas of the source get this long to serve the move."""
 
 
 class MoveController:
@@ -55,6 +59,8 @@ class MoveController:
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._release_at_ms: dict[int, int] = {}
         """For each flipped move whose release waits, when that wait ends."""
+        self._abort_at_ms: dict[int, int] = {}
+        """For each fenced move for which a job fails here, when it is given up."""
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         group, book = member.group, meta.state.moves
@@ -82,6 +88,18 @@ class MoveController:
             is_target = record.move.role_of(group) is Role.TARGET and record.decision is None
             if is_target and not record.copied and self._may_fence(member, record.move, now_ms):
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
+        self._abort_for_failed_jobs(member, book, now_ms)
+
+    def _abort_for_failed_jobs(self, member: DataGroupMember, book: MoveBook, now_ms: int) -> None:
+        """Writers must not wait behind a fence until the move times out. Before the flip, an abort is safe."""
+        self._abort_at_ms = {move: at_ms for move, at_ms in self._abort_at_ms.items() if book.record(move)}
+        if member.flushing.move_refusal() is None:
+            return
+        for record in book.records:
+            move = record.move
+            is_fenced = move.source == member.group and record.copied and record.decision is None
+            if is_fenced and now_ms >= self._abort_at_ms.setdefault(move.number, now_ms + FAILED_SOURCE_WAIT_MS):
+                self._report(MetaStep.ABORT, move, member.group, now_ms)
 
     def _may_fence(self, member: DataGroupMember, move: Move, now_ms: int) -> bool:
         """True if a majority has the bulk, and no other member is on its way there."""

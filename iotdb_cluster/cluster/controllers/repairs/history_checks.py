@@ -59,7 +59,7 @@ class _Replica:
 
 
 class HistoryChecks:
-    """The thread of the repairs calls `step`. A replica without others, or before format 9, is left alone."""
+    """The thread of the repairs calls `step`. A replica without others, or before format 9, reads no period."""
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
         self._context = context
@@ -108,11 +108,8 @@ class HistoryChecks:
             for database in present:
                 replica.databases[database.owner.path].begin_round(database.files)
             replica.unread = sorted(replica.databases)
-            file_count = sum(len(page.files) for database in present for page in database.files.pages)
-            # A copy has saved the checksums of files that are not part of the store yet.
-            if not history.is_copying and len(history.cache) > KEYS_PER_FILE * file_count:
-                _forget_outdated(member)
-            history.cache.save(member.room.copy_room_bytes())
+        for member in members:
+            _save_checksums(member)
 
     def _peers_of(self, member: DataGroupMember) -> list[NodeId]:
         membership = member.raft.membership
@@ -200,6 +197,17 @@ def _report(member: DataGroupMember, peer: NodeId, database: str, differences: l
     peer_points = sum(each.other.points for each in differences)
     first, last = differences[0].first, differences[-1].last
     return DifferenceReport(NodeId(member.group), peer, database, first, last, own_points, peer_points)
+
+
+def _save_checksums(member: DataGroupMember) -> None:
+    """A replica without others has checksums, too, from the proofs of its jobs."""
+    history = member.store.history
+    present = filter(None, map(history.present, member.store.databases()))
+    file_count = sum(len(page.files) for database in present for page in database.files.pages)
+    # A copy has saved the checksums of files that are not part of the store yet.
+    if not history.is_copying and len(history.cache) > KEYS_PER_FILE * file_count:
+        _forget_outdated(member)
+    history.cache.save(member.room.copy_room_bytes())
 
 
 def _forget_outdated(member: DataGroupMember) -> None:

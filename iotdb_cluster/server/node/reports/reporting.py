@@ -95,7 +95,8 @@ def node_report(
         links=_link_reports(reachability, members, now_ms),
         disk=reachability.disk.report(now_ms),
         series=series_report(groups, context.settings, state.tag_keys),
-        failed_compactions=tuple(_failed_jobs(groups, now_ms)),
+        failed_compactions=tuple(_failed_compactions(groups, now_ms)),
+        failed_flushes=tuple(_failed_flushes(groups, now_ms)),
     )
     report = _with_peers(report, state, introductions)
     report = _with_replicas(report, state, groups, is_under_repair)
@@ -268,12 +269,16 @@ def _damaged_groups(
     return tuple(sorted(in_use | repairing))
 
 
-def _failed_jobs(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
+def _failed_compactions(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
     for member in groups:
-        job = max(member.store.failed_jobs.by_input.values(), key=lambda job: job.attempts, default=None)
-        if job is not None:
-            retry_in_ms = job.pause_ms if job.retry_at_ms is None else max(0, job.retry_at_ms - now_ms)
-            yield FailedJobReport(NodeId(member.group), job.attempts, retry_in_ms)
+        if (job := member.store.failed_jobs.compaction) is not None:
+            yield FailedJobReport(NodeId(member.group), job.attempts, job.retry_in_ms(now_ms))
+
+
+def _failed_flushes(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
+    for member in groups:
+        if (job := member.store.failed_jobs.flush) is not None:
+            yield FailedJobReport(NodeId(member.group), job.attempts, job.retry_in_ms(now_ms), member.flushing.is_stuck)
 
 
 def _ages(context: Context, state: MetaState, queries: Sequence[QueryReport]) -> Iterator[Sample]:

@@ -4,47 +4,29 @@ import hashlib
 import json
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import numpy as np
 
 from iotdb_cluster.errors import Corruption, FileDamaged
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.checksums import checksum_of
+from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
-from iotdb_cluster.storage.timeseries.history.periods import Period
-from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, pieces_of
+from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
+from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
-from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.merging import merged
-from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import verified_index, verify_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.periods import Checksum
 
-_FOOTERS_BYTES = 16 << 20
-"""The memory of the files that stay open while a period is read."""
-
 _SMALL_SHARE = 3
 """If deletions affect less than one in so many series of a period, reading those twice is cheaper than reading all."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Selection:
-    """Some measurements of some devices."""
-
-    devices: frozenset[str]
-    names: frozenset[str]
-
-    @property
-    def series(self) -> int:
-        return len(self.devices) * len(self.names)
 
 
 class PeriodChecksums:
@@ -80,6 +62,14 @@ class PeriodChecksums:
         """Take the checksum of the replica whose files and deletions these are."""
         self._cache.put(period.key(self.conversions), checksum)
 
+    def remember_proved(self, written: FileChecksums, files: FileSet) -> None:
+        """Take the checksums of a job's new files, where these are whole periods. They need no conversion."""
+        for period in periods_of(written, ()):
+            if len(files.between(period.first, period.last)) == len(period.files):
+                checksum = sum(map(written.__getitem__, period.files), Checksum())
+                for key in self.keys(period):
+                    self._cache.put(key, checksum)
+
     def computed(self, period: Period, check_stop: Callable[[], None] = lambda: None) -> Checksum:
         """Read the period unless its checksum is known. Raise `FileDamaged`, or what `check_stop` raises."""
         checksum = self.known(period)
@@ -108,7 +98,7 @@ class PeriodChecksums:
             with self._noticing_damage(file) as path:
                 verify_file(self._place.disk, path, file)
             check_stop()
-        everything = _all_of(files)
+        everything = Selection.all_of(files)
         whole = replace(period, deletions=())
         before = self.known(whole)
         if before is not None:
@@ -119,37 +109,9 @@ class PeriodChecksums:
         return self._sum(period, files, everything, check_stop)
 
     def _sum(
-        self, period: Period, files: Sequence[Indexed], selection: _Selection, check_stop: Callable[[], None]
+        self, period: Period, files: Sequence[Indexed], selection: Selection, check_stop: Callable[[], None]
     ) -> Checksum:
-        total = Checksum()
-        # Only files with a common device can replace each other's points.
-        for related, _ in connected_sets(files, lambda each: each[1].devices):
-            for rows in self._visible_rows(period, related, selection):
-                total += checksum_of(rows)
-                check_stop()
-        return total
-
-    def _visible_rows(self, period: Period, files: Sequence[Indexed], selection: _Selection) -> Iterator[DeviceRows]:
-        """The rows as a merge would write them. A sparse file also gives the measurements that are not selected."""
-        place, widened, devices = self._place, self._widened, selection.devices
-        if all(devices.isdisjoint(index.devices) for _, index in files):
-            return iter(())
-        opened = OpenedFiles(place.disk, place.directory, _FOOTERS_BYTES, place.health)
-        span = period.first, period.last
-        stored = {key for key in _keys_in(files) if key[0] in selection.names}
-
-        def select(rows: DeviceRows) -> DeviceRows:
-            return widened.convert(select_devices(rows, devices).with_values())
-
-        keys = sorted(stored.union(*widened.classes_in(stored)))
-        if len(files) > 1 and are_wide(files, len(keys), place.settings):
-            merge = WideMerge(opened, files, period.deletions, span, select, devices, widened.with_former_keys)
-            row_target = place.settings.rows_per_row_group_with(len(keys))
-            return merge.row_groups(keys, row_target, max(1, place.settings.piece_cells // row_target))
-        sources = [
-            pieces_of(opened, each, period.deletions, span, select, devices, frozenset(stored)) for each in files
-        ]
-        return merged(sources, place.settings.rows_per_piece_with(len(keys)))
+        return VisibleFiles(self._place, period.deletions, self._widened, check_stop).checksum(files, selection)
 
     def _index_of(self, file: DataFile) -> FileIndex:
         """Each index is needed once, so it should not displace those of queries from their cache."""
@@ -177,12 +139,7 @@ def _keys_in(files: Sequence[Indexed]) -> set[ColumnKey]:
     return {key for _, index in files for key in index.keys}
 
 
-def _all_of(files: Sequence[Indexed]) -> _Selection:
-    devices = frozenset(device for _, index in files for device in index.devices)
-    return _Selection(devices, frozenset(name for name, _ in _keys_in(files)))
-
-
-def _affected_in(period: Period, files: Sequence[Indexed]) -> _Selection:
+def _affected_in(period: Period, files: Sequence[Indexed]) -> Selection:
     """A selection with all series that the deletions of a period may affect."""
     devices: set[str] = set()
     names: set[str] = set()
@@ -191,4 +148,4 @@ def _affected_in(period: Period, files: Sequence[Indexed]) -> _Selection:
             for is_affected, name in affected_devices(index.devices, deletion.target):
                 devices.update(index.devices[at] for at in np.flatnonzero(is_affected).tolist())
                 names.update(index.columns if name == WILDCARD else (name,))
-    return _Selection(frozenset(devices), frozenset(names))
+    return Selection(frozenset(devices), frozenset(names))

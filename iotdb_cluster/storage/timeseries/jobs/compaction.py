@@ -8,8 +8,10 @@ from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, first_visible_series, pieces_of
-from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_compaction
+from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
@@ -29,7 +31,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.merging import merged, regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_file
-from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
+from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
@@ -52,7 +54,6 @@ class CompactionTask:
     """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
     written: list[DataFile] = field(default_factory=list)
     catalog: Catalog | None = None
-    failure: JobFailed | None = None
 
 
 class _Stopped(Exception):
@@ -64,7 +65,7 @@ class CompactionJob(Job):
 
     It applies only the deletions of the catalog, so the files still hold the state at `covered`. It calls
     `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, finds a
-    damaged file, or would lose points, changes nothing.
+    damaged file, or fails its proof, changes nothing.
     """
 
     def __init__(
@@ -74,9 +75,13 @@ class CompactionJob(Job):
         access: FileAccess,
         on_finish: Callable[[], None],
         on_end: Callable[[], None],
+        on_failure: Callable[[JobFailed], None],
+        on_proved: OnProved,
         should_stop: Callable[[int], bool],
     ) -> None:
-        super().__init__(on_finish, on_end)
+        super().__init__(on_finish, on_end, on_failure)
+        self._on_proved = on_proved
+        self._planned: list[FilePlan] = []
         self._place = place
         self._task = task
         self._access = access
@@ -90,29 +95,35 @@ class CompactionJob(Job):
         task = self._task
         if not all(map(self._is_intact, task.choice.files)):
             return
-        split = self._place.splits.get(task.choice.database)
+        visible = VisibleFiles(self._place, self._root.deletions, task.widened, lambda: self._check_stop(0))
         try:
             self._inputs = [(file, self._access.index_of(file)) for file in task.choice.files]
-            sources = [index.devices for _, index in self._inputs]
-            written: list[Indexed] = []
-            for (signature, devices), span in product(split_layout(self._outputs(), sources, split), task.choice.spans):
-                found = self._write(signature, devices, span)
-                if found is not None:
-                    written.append(found)
-                    task.written.append(surveyed(*found))
+            written = self._write_all()
+            checksums = prove_compaction(visible, self._inputs, written, task.files, self._access.index_of)
         except (_Stopped, FileDamaged):
-            self._remove_written()
+            self._place.remove_planned(self._planned)
             return
-        except JobFailed as failure:
-            task.failure = failure
-            self._remove_written()
-            return
+        except JobFailed:
+            self._place.remove_planned(self._planned)
+            raise
         # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
         for file, index in written:
             self._access.keep_index(file, index)
-        catalog = task.base.with_files(task.choice.database, task.files.replaced(task.choice.files, task.written))
+        task.written = [surveyed(file, index) for file, index in written]
+        files = task.files.replaced(task.choice.files, task.written)
+        self._on_proved(task.choice.database, checksums, files)
+        catalog = task.base.with_files(task.choice.database, files)
         root = replace(self._root, next_file=self._next_file, format=self._place.settings.format)
         task.catalog = save_catalog(self._place.disk, self._place.directory, replace(catalog, root=root))
+
+    def _write_all(self) -> list[Indexed]:
+        choice = self._task.choice
+        sources = [index.devices for _, index in self._inputs]
+        layout = split_layout(self._outputs(), sources, self._place.splits.get(choice.database))
+        written = [
+            self._write(signature, devices, span) for (signature, devices), span in product(layout, choice.spans)
+        ]
+        return [each for each in written if each is not None]
 
     def _is_intact(self, file: DataFile) -> bool:
         """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
@@ -198,6 +209,7 @@ class CompactionJob(Job):
         plan = self._place.plan(task.choice.database, self._next_file, self._version, self._root, signature)
         files = [each for each in self._inputs if devices is None or not devices.isdisjoint(each[1].devices)]
         columns = task.widened.with_former_keys(signature)
+        self._planned.append(plan)
         self._next_file += 1
 
         def select(rows: DeviceRows) -> DeviceRows:
@@ -222,13 +234,6 @@ class CompactionJob(Job):
     def _check_stop(self, next_bytes: int) -> None:
         if self._should_stop(next_bytes):
             raise _Stopped
-
-    def _remove_written(self) -> None:
-        for file in self._task.written:
-            self._place.disk.remove(f"{self._place.directory}/{file.directory_path}")
-        self._task.written.clear()
-        begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"
-        self._place.disk.remove(begun + TEMPORARY_SUFFIX)
 
 
 def _has_series(schema: SchemaTree, device: str, key: ColumnKey) -> bool:

@@ -39,6 +39,21 @@ def pieces_of(
     With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
     """
     file, index = source
+    read_rows = row_group_reader(opened, source, columns)
+
+    def read(row_group: int) -> DeviceRows:
+        rows = read_rows(row_group)
+        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
+
+    for row_group in _row_groups_with(source, span, devices):
+        yield Piece(index.first_key_of(row_group), partial(read, row_group))
+
+
+def row_group_reader(
+    opened: OpenedFiles, source: Indexed, columns: frozenset[ColumnKey] | None
+) -> Callable[[int], DeviceRows]:
+    """A function that returns a row group as it is stored. With `columns`, others need not be decoded."""
+    file, index = source
     reader = _reader_of(opened, source)
     per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
     reads = count(1)
@@ -47,10 +62,9 @@ def pieces_of(
         rows = reader.rows(row_group, columns)
         if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
             opened.forget(file.directory_path)
-        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
+        return rows
 
-    for row_group in _row_groups_with(source, span, devices):
-        yield Piece(index.first_key_of(row_group), partial(read, row_group))
+    return read
 
 
 def first_visible_series(

@@ -7,10 +7,12 @@ from functools import partial
 
 import numpy as np
 
-from iotdb_cluster.errors import Corruption
+from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_flush
+from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns, without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, PageFile, save_catalog
@@ -26,7 +28,8 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.merging import rows_within
 from iotdb_cluster.storage.timeseries.parquet.partitions import Load, possible_times
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
-from iotdb_cluster.storage.timeseries.parquet.writer import row_groups, write_data_file
+from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
+from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, is_deleted_whole, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
@@ -77,6 +80,7 @@ class FlushJob(Job):
     """Writes the frozen memory tables to files, then the catalog that covers everything up to an entry.
 
     It also looks at the older files that new deletions affect. The catalog no longer names those without points.
+    If a new file fails its proof, the job raises `JobFailed`, and changes nothing.
     """
 
     def __init__(
@@ -86,8 +90,13 @@ class FlushJob(Job):
         access: FileAccess,
         on_finish: Callable[[], None],
         on_end: Callable[[], None],
+        on_failure: Callable[[JobFailed], None],
+        on_proved: OnProved,
     ) -> None:
-        super().__init__(on_finish, on_end)
+        super().__init__(on_finish, on_end, on_failure)
+        self._on_proved = on_proved
+        self._planned: list[FilePlan] = []
+        self._written: list[Indexed] = []
         self._place = place
         self._task = task
         self._access = access
@@ -95,16 +104,32 @@ class FlushJob(Job):
 
     def _work(self) -> None:
         task, disk, directory = self._task, self._place.disk, self._place.directory
-        file_sets: dict[str, FileSet] = {}
-        for database in task.databases:
-            files = self._after_deletions(database)
-            written = list(self._write(database, files)) if database.memory else []
-            file_sets[database.path] = files.replaced((), written)
+        try:
+            file_sets = {database.path: self._flushed(database) for database in task.databases}
+        except JobFailed:
+            self._place.remove_planned(self._planned)
+            raise
+        # The next job uses the names of a failed one again, so their indexes must not enter the cache earlier.
+        for file, index in self._written:
+            self._access.keep_index(file, index)
         changes = list(task.schema_changes)
         schema, self._next_file = save_changes(self._place, task.base.schema, changes, self._next_file)
         root = replace(task.base, next_file=self._next_file, schema=schema)
         task.catalog = save_catalog(disk, directory, Catalog(root, file_sets, task.page_files))
         self._place.empty_directories.remove(disk, directory, root)
+
+    def _flushed(self, database: DatabaseToFlush) -> FileSet:
+        """The files of a database after the flush."""
+        files = self._after_deletions(database)
+        if not database.memory:
+            return files
+        written = list(self._write(database, files))
+        visible = VisibleFiles(self._place, self._task.base.deletions, self._task.widened, check_stop=lambda: None)
+        checksums = prove_flush(visible, database.memory, written)
+        self._written += written
+        files = files.replaced((), [surveyed(file, index) for file, index in written])
+        self._on_proved(database.path, checksums, files)
+        return files
 
     def _after_deletions(self, database: DatabaseToFlush) -> FileSet:
         if not database.deleted_spans:
@@ -127,7 +152,7 @@ class FlushJob(Job):
             new.append(uncounted(file) if index is None else surveyed(file, index, late, clean))
         return database.files.replaced(old, new)
 
-    def _write(self, database: DatabaseToFlush, older: FileSet) -> Iterator[DataFile]:
+    def _write(self, database: DatabaseToFlush, older: FileSet) -> Iterator[Indexed]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in database.memory.parts()]
         by_kind = joined_by_kind([self._task.widened.convert(rows) for rows in blocks if len(rows)])
         for parts in _by_partition(by_kind, older):
@@ -137,8 +162,9 @@ class FlushJob(Job):
                 own = parts if devices is None else select_for_file(parts, signature, devices)
                 yield from self._write_file(database.path, signature, own)
 
-    def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[DataFile]:
+    def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
         plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
+        self._planned.append(plan)
         self._next_file += 1
         order = MergedOrder(parts)
         row_target = self._place.settings.rows_per_row_group_with(len(signature))
@@ -149,8 +175,7 @@ class FlushJob(Job):
 
         found = write_data_file(self._place.disk, plan, rows)
         if found is not None:
-            self._access.keep_index(*found)
-            yield surveyed(*found)
+            yield found
 
 
 def _by_partition(blocks: Sequence[DeviceRows], files: FileSet) -> Iterator[list[DeviceRows]]:

@@ -4,16 +4,16 @@ The runtime's thread begins and finishes a job; any thread may run it. A job rea
 writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import JobFailed, RequestError
 from iotdb_cluster.storage.timeseries.jobs.leftovers import EmptyDirectories
 from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
+from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import Disk
@@ -49,15 +49,27 @@ class StoreDirectory:
             thresholds=self.settings,
         )
 
+    def remove_planned(self, plans: Iterable[FilePlan]) -> None:
+        """Remove the files of a job that has no effect, whether they are complete, begun or only planned."""
+        for plan in plans:
+            self.disk.remove(plan.path)
+            self.disk.remove(plan.path + TEMPORARY_SUFFIX)
+
 
 class Job:
     """A background job of a store. Call `run` once, in any thread, then `finish` in the runtime's thread.
 
     `on_end` allows the next job. It is not called after a fault: the node is about to stop, and the data of the job
-    must not count as written.
+    must not count as written. After `JobFailed`, `on_failure` is called instead of `on_finish`.
     """
 
-    def __init__(self, on_finish: Callable[[], None], on_end: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
+        on_failure: Callable[[JobFailed], None] | None = None,
+    ) -> None:
+        self._on_failure = on_failure
         self._on_finish = on_finish
         self._on_end = on_end
         self._error: BaseException | None = None
@@ -75,6 +87,8 @@ class Job:
     def finish(self) -> None:
         """Give the result to the store, or raise the error of `run`."""
         if self._error is not None:
+            if isinstance(self._error, JobFailed) and self._on_failure is not None:
+                self._on_failure(self._error)
             if isinstance(self._error, RequestError):
                 self._on_end()
             raise self._error

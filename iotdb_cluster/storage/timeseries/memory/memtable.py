@@ -278,6 +278,14 @@ class MemoryTable:
         self._row_devices = set()
         return self._append(arrays_of_rows(rows), self.clean) - before
 
+    def put_back(self, older: "MemoryTable") -> int:
+        """Take all rows out of the table of a flush that has failed. Return by how many bytes this one grew."""
+        older.settle()
+        blocks, older.blocks = older.blocks, []
+        self.blocks = [*blocks, *self.blocks]
+        self.empty_cells += older.empty_cells
+        return sum([block.size_bytes for block in blocks])
+
     def _append(self, rows: DeviceRows, clean: int) -> int:
         block = MemoryBlock(rows, clean)
         self.blocks.append(block)

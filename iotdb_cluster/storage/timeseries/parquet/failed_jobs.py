@@ -11,6 +11,9 @@ LONGEST_PAUSE_MS = 3_600_000
 FORGOTTEN_AFTER_MS = 86_400_000
 """A job that nothing has repeated for so long after its pause is no longer needed."""
 
+MEMORY = "memory"
+"""The input of a flush. No file has this path."""
+
 
 @dataclass(slots=True)
 class FailedJob:
@@ -24,6 +27,9 @@ class FailedJob:
     def pause_ms(self) -> int:
         return min(FIRST_PAUSE_MS << (self.attempts - 1), LONGEST_PAUSE_MS)
 
+    def retry_in_ms(self, now_ms: int) -> int:
+        return self.pause_ms if self.retry_at_ms is None else max(0, self.retry_at_ms - now_ms)
+
 
 class FailedJobs:
     """The last failure of each input. Only the runtime's thread changes it, and any thread may read it.
@@ -33,7 +39,7 @@ class FailedJobs:
 
     def __init__(self) -> None:
         self.by_input: dict[str, FailedJob] = {}
-        """By the path of each file in the store's directory. Each change makes a new dictionary."""
+        """By the path of each file in the store's directory, or `MEMORY`. Each change makes a new dictionary."""
         self._due_at_ms = 0
         """Nothing happens before this time."""
 
@@ -47,12 +53,22 @@ class FailedJobs:
     def paused(self) -> frozenset[str]:
         return frozenset([path for path, job in self.by_input.items() if job.is_paused])
 
-    def note(self, inputs: Collection[str], reason: str) -> FailedJob:
+    @property
+    def flush(self) -> FailedJob | None:
+        """The last flush, if it has failed."""
+        return self.by_input.get(MEMORY)
+
+    @property
+    def compaction(self) -> FailedJob | None:
+        """The compaction that has failed most often, if any."""
+        jobs = (job for path, job in self.by_input.items() if path != MEMORY)
+        return max(jobs, key=lambda job: job.attempts, default=None)
+
+    def note(self, inputs: Collection[str], reason: str) -> None:
         earlier = [self.by_input[path].attempts for path in inputs if path in self.by_input]
         job = FailedJob(reason, 1 + max(earlier, default=0))
         self.by_input = self.by_input | dict.fromkeys(inputs, job)
         self._due_at_ms = 0
-        return job
 
     def forget(self, inputs: Iterable[str]) -> None:
         """These inputs are gone, because a job has succeeded, or their points were deleted."""

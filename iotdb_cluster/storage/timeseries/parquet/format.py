@@ -335,22 +335,35 @@ def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: froz
     )
 
 
-def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -> dict[str, str]:
+@dataclass(frozen=True, slots=True)
+class Footer:
     """Our data for the footer: all that `read_index` needs but the statistics, and the origin of the file."""
-    texts = {
-        FORMAT_KEY: f"{DATA_FILE_FORMAT} {index.form.value}",
-        COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, (_, data_type) in index.columns.items()]),
-        PARTS_KEY: json.dumps({"devices": index.devices, "fills": index.fills, "parts": parts.tolist()}),
-        ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
-    }
-    if index.form is FileForm.SCALED:
-        texts[DIGITS_KEY] = " ".join(index.digits)
-    if index.hours is not None:
-        segments = [
-            [each.first_part, each.end_part, each.hours, each.offsets.tolist()] for each in index.hours.segments
-        ]
-        texts[HOURS_KEY] = json.dumps({"length": index.hours.length, "segments": segments})
-    return texts
+
+    form: FileForm
+    signature: Signature
+    devices: Sequence[str]
+    fills: Sequence[str]
+    parts: Times
+    """For each part: row group, device, rows, first time, last time, fill."""
+    digits: Sequence[str]
+    hours: HourIndex
+    origin: Mapping[str, object]
+
+    def texts(self) -> dict[str, str]:
+        texts = {
+            FORMAT_KEY: f"{DATA_FILE_FORMAT} {self.form.value}",
+            COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, data_type in self.signature]),
+            PARTS_KEY: json.dumps({"devices": self.devices, "fills": self.fills, "parts": self.parts.tolist()}),
+            ORIGIN_KEY: json.dumps(dict(self.origin), sort_keys=True),
+        }
+        if self.form is FileForm.SCALED:
+            texts[DIGITS_KEY] = " ".join(self.digits)
+        if self.hours.segments:
+            segments = [
+                [each.first_part, each.end_part, each.hours, each.offsets.tolist()] for each in self.hours.segments
+            ]
+            texts[HOURS_KEY] = json.dumps({"length": self.hours.length, "segments": segments})
+        return texts
 
 
 WholeSignature = Callable[[Signature, Sequence[str]], Signature]
@@ -404,7 +417,7 @@ def _read_parts(
         raise MalformedInput("parts that do not suit the row groups or devices")
     if rows.min() < 1 or (first > last).any() or np.bincount(row_group, rows).tolist() != list(row_groups):
         raise MalformedInput("parts with impossible rows or times")
-    return make_index(devices, signature, parts, row_groups, fills)
+    return _make_index(devices, signature, parts, row_groups, fills)
 
 
 def _counts_up(numbers: Times, count: int) -> bool:
@@ -445,7 +458,7 @@ def _read_hour_index(found: Mapping[str, Any], index: FileIndex, file_bytes: int
     return HourIndex(length, tuple(segments))
 
 
-def make_index(
+def _make_index(
     devices: Iterable[str], signature: Signature, parts: Times, row_groups: Sequence[int], fills: Iterable[str]
 ) -> FileIndex:
     """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""

@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.errors import JobFailed
+from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.storage.columns.arrow_arrays import (
     NotUtf8,
     cells_to_arrow,
@@ -33,17 +33,17 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
     FileForm,
     FileIndex,
     Fill,
+    Footer,
     HourIndex,
     HourSegment,
     Signature,
     arrow_schema,
     columns_by_type,
-    footer_texts,
-    make_index,
     parquet_writer,
 )
 from iotdb_cluster.storage.timeseries.parquet.hours import HoursWriter
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import verified_index
 from iotdb_cluster.storage.timeseries.parquet.statistics import StatisticsWriter
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
@@ -147,13 +147,22 @@ def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
 def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataFile, FileIndex] | None:
     """Write a file and make it durable. Without rows, write no file and return None.
 
-    Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first ones are.
+    The index comes from the footer on the disk, as after a start. Raise `JobFailed` if that cannot be read.
 
     If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
     """
     for (name, data_type), (next_name, next_type) in pairwise(plan.signature):
         if name == next_name:
             raise JobFailed(f"a device of {plan.database} has {name} both as {data_type.name} and as {next_type.name}")
+    file = _write_in_best_form(disk, plan, rows)
+    try:
+        return None if file is None else (file, verified_index(disk, plan.directory, file))
+    except Corruption as damage:
+        raise JobFailed(f"{damage.path} cannot be read back: {damage.what}") from damage
+
+
+def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFile | None:
+    """Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first are."""
     binary: frozenset[str] = frozenset()
     is_written_sparse = False
     may_turn_sparse = supports(plan.format, Feature.SPARSE_FILES)
@@ -233,7 +242,7 @@ class _Writer:
         self._hours = HoursWriter(plan.signature, hour, thresholds.hour_points)
         self._segments: list[HourSegment] = []
 
-    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[DataFile, FileIndex] | None:
+    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> DataFile | None:
         points = rows = 0
         try:
             for piece in pieces:
@@ -340,21 +349,25 @@ class _Writer:
         self._checks.add(data)
         self._file.write(data)
 
-    def _finish(self) -> tuple[DataFile, FileIndex]:
+    def _finish(self) -> DataFile:
         plan = self._plan
-        parts, fills = np.concatenate(self._parts), tuple(self._fills)
-        index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), form=self._form)
-        if self._form is FileForm.SCALED:
-            index = index.scaled_by(self._digits)
+        parts = np.concatenate(self._parts)
         # The heads of its blocks would outweigh a segment of a few rows.
         if self._hours.rows >= plan.thresholds.statistics_rows:
             self._write_hours()
-        if self._segments:
-            index = replace(index, hours=HourIndex(self._hours.length, tuple(self._segments)))
-        self._parquet.add_key_value_metadata(footer_texts(index, parts, plan.origin))
+        footer = Footer(
+            form=self._form,
+            signature=plan.signature,
+            devices=self._devices,
+            fills=tuple(self._fills),
+            parts=parts,
+            digits=self._digits,
+            hours=HourIndex(self._hours.length, tuple(self._segments)),
+            origin=plan.origin,
+        )
+        self._parquet.add_key_value_metadata(footer.texts())
         if supports(plan.format, Feature.FILE_STATISTICS):
             self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
-            index = replace(index, statistics_rows=self._statistics.least_rows)
         self._parquet.close()
         self._drain()
         self._file.sync()
@@ -362,7 +375,7 @@ class _Writer:
         self._disk.rename(plan.path + TEMPORARY_SUFFIX, plan.path)
         rows, first, last = sum(self._groups), int(parts[:, 3].min()), int(parts[:, 4].max())
         checks = self._checks
-        flushed = DataFile(
+        return DataFile(
             name=plan.name,
             database=plan.database,
             version=plan.version,
@@ -374,7 +387,6 @@ class _Writer:
             digest=checks.digest(rows, first, last),
             block_checks=checks.blocks,
         )
-        return flushed, index
 
 
 class _SparseWriter(_Writer):

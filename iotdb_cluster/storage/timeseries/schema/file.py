@@ -108,11 +108,14 @@ class SchemaJournal:
     def run_added(self, database: str, run: SeriesRun) -> None:
         self._add(series_change(database, *run))
 
-    def take(self) -> Sequence[Change]:
-        """Return the changes since the last call."""
-        changes, self._changes, self._open = self._changes, [], None
-        self.size_bytes = 0
-        return changes
+    @property
+    def changes(self) -> Sequence[Change]:
+        return self._changes
+
+    def put_back(self, earlier: "SchemaJournal") -> None:
+        """Take back the changes of a flush that has failed."""
+        self._changes = [*earlier.changes, *self._changes]
+        self.size_bytes += earlier.size_bytes
 
     def _add(self, change: Change) -> None:
         self._changes.append(change)

@@ -1,0 +1,158 @@
+"""Computes the checksum of the visible points of data files, in bounded memory.
+
+It checks the results of merges, so it shares only the reader of row groups and the conversion of widened series with
+them. `memory/visible_points.py` decides which points are visible.
+"""
+
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
+from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_blocks
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.helpers.connected_sets import connected_sets
+from iotdb_cluster.types.periods import Checksum, overlapping_sets
+
+_FOOTERS_BYTES = 16 << 20
+"""The memory of the files that stay open."""
+
+_Key = tuple[str, int]
+"""Device and time, by which the rows of a file are sorted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Some measurements of some devices."""
+
+    devices: frozenset[str]
+    names: frozenset[str]
+
+    @classmethod
+    def all_of(cls, files: Sequence[Indexed]) -> "Selection":
+        devices = frozenset[str]().union(*[index.devices for _, index in files])
+        return cls(devices, frozenset[str]().union(*[index.columns for _, index in files]))
+
+    @property
+    def series(self) -> int:
+        return len(self.devices) * len(self.names)
+
+
+@dataclass(frozen=True, slots=True)
+class VisibleFiles:
+    """Reads files as a query would see them under some deletions and widened series."""
+
+    place: StoreDirectory
+    deletions: Sequence[Deletion]
+    widened: WidenedSeries
+    check_stop: Callable[[], None]
+
+    def checksum(self, files: Sequence[Indexed], selection: Selection | None = None) -> Checksum:
+        """Later files replace the points of earlier ones. Raise `FileDamaged`, or what `check_stop` raises."""
+        selection = selection or Selection.all_of(files)
+        total = Checksum()
+        for related in _related_sets(files):
+            for names in self._bands(related, selection.names):
+                total += self._checksum_of_band(related, replace(selection, names=names))
+        return total
+
+    def _bands(self, files: Sequence[Indexed], selected: frozenset[str]) -> Iterator[frozenset[str]]:
+        """A row group of each file is in memory. So those of wide files are read with some columns at a time."""
+        names = sorted(selected & Selection.all_of(files).names)
+        piece_cells = self.place.settings.piece_cells
+        shapes = [(max(index.row_groups), len(index.keys)) for _, index in files if not index.is_sparse]
+        widths = [piece_cells // rows for rows, columns in shapes if rows * columns > piece_cells]
+        width = max(1, min(widths, default=len(names)))
+        for low in range(0, len(names), width):
+            yield frozenset(names[low : low + width])
+
+    def _checksum_of_band(self, files: Sequence[Indexed], selection: Selection) -> Checksum:
+        """Take the rows of all files up to the next end of a row group. So rows with one key come in the same step."""
+        opened = OpenedFiles(self.place.disk, self.place.directory, _FOOTERS_BYTES, self.place.health)
+        cursors = [_Cursor(opened, source, selection) for source in files]
+        total = Checksum()
+        while cursors := [cursor for cursor in cursors if not cursor.has_ended]:
+            self.check_stop()
+            bound = min(cursor.last_key for cursor in cursors)
+            blocks = [(self.widened.convert(rows), cursor.clean) for cursor in cursors for rows in cursor.take(bound)]
+            total += checksum_of_blocks(blocks, self.deletions)
+        return total
+
+
+def _related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
+    """Only files with common times and devices can replace each other's points. Each set keeps their order."""
+    spans = [(file.min_time, file.max_time) for file, _ in files]
+    for _, _, overlapping in overlapping_sets(sorted(range(len(files)), key=spans.__getitem__), spans.__getitem__):
+        for related, _ in connected_sets(overlapping, lambda at: files[at][1].devices):
+            yield [files[at] for at in sorted(related)]
+
+
+class _Cursor:
+    """The selected rows of a file that were not taken yet. A row group is read when its first row is due."""
+
+    def __init__(self, opened: OpenedFiles, source: Indexed, selection: Selection) -> None:
+        file, index = source
+        self.clean = file.clean
+        self._index = index
+        self._selection = selection
+        row_groups = [
+            at for at in range(len(index.row_groups)) if not selection.devices.isdisjoint(index.rows_in(at)[0])
+        ]
+        columns = frozenset([key for key in index.keys if key[0] in selection.names])
+        self._row_groups = deque(row_groups if columns else ())
+        self._read = row_group_reader(opened, source, columns)
+        self._rest: DeviceRows | None = None
+        """What is left of the first of `_row_groups`. None until that is read."""
+
+    @property
+    def has_ended(self) -> bool:
+        return not self._row_groups
+
+    @property
+    def last_key(self) -> _Key:
+        """Where the present row group ends."""
+        return self._index.last_key_of(self._row_groups[0])
+
+    def take(self, bound: _Key) -> list[DeviceRows]:
+        """The rows up to a key, which is not after `last_key`."""
+        if bound < self._index.first_key_of(self._row_groups[0]):
+            return []
+        rows = self._selected(self._read(self._row_groups[0])) if self._rest is None else self._rest
+        count = len(rows) if bound == self.last_key else _rows_up_to(rows, bound)
+        if count == len(rows):
+            self._row_groups.popleft()
+            self._rest = None
+            return [rows]
+        self._rest = rows.slice(count, len(rows))
+        return [rows.slice(0, count)] if count else []
+
+    def _selected(self, rows: DeviceRows) -> DeviceRows:
+        """A sparse file returns all its columns."""
+        selection = self._selection
+        if isinstance(rows.columns, SparseColumns) and not selection.names.issuperset(self._index.columns):
+            cells = {
+                data_type: own.where(np.array([name in selection.names for name in own.names])[own.columns])
+                for data_type, own in rows.columns.cells.items()
+            }
+            rows = replace(rows, columns=SparseColumns(len(rows), cells))
+        if selection.devices.issuperset(rows.devices):
+            return rows
+        return rows.where(np.repeat([device in selection.devices for device in rows.devices], rows.counts))
+
+
+def _rows_up_to(rows: DeviceRows, key: _Key) -> int:
+    device, time = key
+    place = bisect_left(rows.devices, device)
+    if place == len(rows.devices):
+        return len(rows)
+    low, high = rows.bounds(place)
+    return low + int(rows.times[low:high].searchsorted(time, "right")) if rows.devices[place] == device else low

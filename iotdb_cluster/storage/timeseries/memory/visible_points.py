@@ -1,0 +1,192 @@
+"""Computes the checksum of those points of some blocks that no deletion hides, and no later point replaces.
+
+Jobs prove their results with it, so it must not repeat their faults. They sort rows, remove cells and join columns.
+This module does none of that, and uses none of their code for it. It adds up the hashes of all values where they lie,
+and subtracts those of the values that a later one replaces.
+"""
+
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, NumberArrays, table_of
+from iotdb_cluster.storage.columns.checksums import Hashes, device_hashes, point_hashes, row_hashes, salts_of
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.values import NATIVE, TIME
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
+from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
+from iotdb_cluster.types.paths import WILDCARD
+from iotdb_cluster.types.periods import Checksum
+
+_BATCH_CELLS = 1 << 19
+"""Small blocks with the same columns are hashed together up to this size, because each call of numpy takes time."""
+
+_COMPARED_POINTS = 1 << 20
+"""About so many points with a repeated device and time are in memory at once. Each takes about 50 bytes."""
+
+CleanRows = tuple[DeviceRows, int]
+"""Rows, and the number of the last deletion that does not affect them."""
+
+
+class _Points(NamedTuple):
+    """Some points that no deletion hides."""
+
+    rows: Positions
+    """Positions among the rows of all blocks."""
+    columns: Positions | int
+    """A number for the measurement and type of each point, or one for all."""
+    hashes: Hashes
+
+
+def checksum_of_blocks(blocks: Iterable[CleanRows], deletions: Sequence[Deletion]) -> Checksum:
+    """Of several values of a series with one time, that of the last block counts, and there that of the last row."""
+    filled = [(rows, clean) for rows, clean in blocks if len(rows)]
+    return _Blocks(filled, deletions).checksum() if filled else Checksum()
+
+
+class _Blocks:
+    def __init__(self, blocks: Sequence[CleanRows], deletions: Sequence[Deletion]) -> None:
+        self._blocks = [rows for rows, _ in blocks]
+        self._lengths = np.array([len(rows) for rows in self._blocks])
+        self._starts = self._lengths.cumsum() - self._lengths
+        self._times = np.concatenate([rows.times for rows in self._blocks], dtype=TIME)
+        self._devices, self._device_of_row = self._numbered_devices()
+        self._row_hashes = row_hashes(device_hashes(self._devices)[self._device_of_row], self._times)
+        self._deleted_rows = self._rows_of(deletions, [clean for _, clean in blocks])
+        self._column_numbers: dict[ColumnKey, int] = {}
+
+    def checksum(self) -> Checksum:
+        repeated = self._repeated_rows()
+        total = sum((_sum_of(points.hashes) for points in self._points()), Checksum())
+        if not len(repeated):
+            return total
+        shares = 1 + total.points * len(repeated) // len(self._times) // _COMPARED_POINTS
+        share_of_row = self._row_hashes[repeated] % np.uint64(shares)
+        for share in np.unique(share_of_row):
+            total -= self._replaced_among(repeated[share_of_row == share])
+        return total
+
+    def _numbered_devices(self) -> tuple[tuple[str, ...], Positions]:
+        """All devices in ascending order, and for each row the position of its device."""
+        distinct = {rows.devices for rows in self._blocks}
+        devices = tuple(sorted(set[str]().union(*distinct)))
+        number_of = {device: number for number, device in enumerate(devices)}
+        numbers = {own: np.array([number_of[device] for device in own], np.int32) for own in distinct}
+        return devices, np.concatenate([numbers[rows.devices].repeat(rows.counts) for rows in self._blocks])
+
+    def _rows_of(self, deletions: Sequence[Deletion], cleans: Sequence[int]) -> dict[str, NDArray[np.uint8]]:
+        """For each measurement, a bit for each row in which deletions hide it. `WILDCARD` stands for all of them."""
+        extent = min(cleans), int(self._times.min()), int(self._times.max())
+        found: dict[str, NDArray[np.uint8]] = {}
+        for deletion in (each for each in deletions if each.hides_in(*extent)):
+            for is_affected, name in affected_devices(self._devices, deletion.target):
+                is_hidden = (np.array(cleans) < deletion.number).repeat(self._lengths)
+                is_hidden &= is_affected[self._device_of_row]
+                is_hidden &= (deletion.since <= self._times) & (self._times <= deletion.until)
+                found[name] = np.packbits(is_hidden, bitorder="little") | found.get(name, np.uint8(0))
+        return found
+
+    def _repeated_rows(self) -> Positions:
+        """The rows whose hash occurs more than once. They include all with the device and time of another row."""
+        hashes = np.sort(self._row_hashes)
+        if not (is_same := hashes[1:] == hashes[:-1]).any():
+            return np.zeros(0, np.intp)
+        is_repeated = np.concatenate([is_same, [False]]) | np.concatenate([[False], is_same])
+        repeated: Positions = np.argsort(self._row_hashes)[is_repeated]
+        return repeated
+
+    def _replaced_among(self, rows: Positions) -> Checksum:
+        """The points in some rows for which a later one of these rows has a value of the same series and time."""
+        rows = rows[np.lexsort((rows, self._times[rows], self._device_of_row[rows]))]
+        rank_of_row = np.full(len(self._times), -1, np.int32)
+        rank_of_row[rows] = np.arange(len(rows))
+        all_places = [np.zeros(0, np.int64)]
+        all_hashes = [np.zeros(0, np.uint64)]
+        for points in self._points():
+            ranks = rank_of_row[points.rows].astype(np.int64)
+            all_places.append((points.columns * len(rows) + ranks)[ranks >= 0])
+            all_hashes.append(points.hashes[ranks >= 0])
+        places = np.concatenate(all_places)
+        order = np.argsort(places)
+        columns, ranks = np.divmod(places[order], len(rows))
+        is_replaced = _equal_the_next(columns)
+        is_replaced &= _equal_the_next(self._device_of_row[rows][ranks])
+        is_replaced &= _equal_the_next(self._times[rows][ranks])
+        return _sum_of(np.concatenate(all_hashes)[order[:-1][is_replaced]])
+
+    def _points(self) -> Iterator[_Points]:
+        alike: dict[Hashable, list[int]] = {}
+        for at, rows in enumerate(self._blocks):
+            if isinstance(rows.columns, SparseColumns):
+                yield from self._sparse_points(rows.columns, int(self._starts[at]))
+            else:
+                alike.setdefault((type(rows.columns), *rows.columns), []).append(at)
+        for members in map(np.array, alike.values()):
+            cells_before = (self._lengths[members].cumsum() - 1) * len(self._blocks[members[0]].columns)
+            for batch in np.split(members, np.flatnonzero(np.diff(cells_before // _BATCH_CELLS)) + 1):
+                yield from self._dense_points(batch)
+
+    def _dense_points(self, batch: Positions) -> Iterator[_Points]:
+        lengths = self._lengths[batch]
+        rows = np.arange(lengths.sum()) + (self._starts[batch] - lengths.cumsum() + lengths).repeat(lengths)
+        of_rows = self._row_hashes[rows]
+        in_deleted_row = self._are_deleted(WILDCARD, rows)
+        for key, column in _columns_of([self._blocks[at] for at in batch.tolist()]):
+            valid = column.without(in_deleted_row).without(self._are_deleted(key[0], rows)).valid
+            own = slice(None) if valid is None else np.flatnonzero(valid)
+            hashes = point_hashes(of_rows[own], salts_of([key]), column.values[own], key[1])
+            yield _Points(rows[own], self._number_of(key), hashes)
+
+    def _sparse_points(self, columns: SparseColumns, start: int) -> Iterator[_Points]:
+        for data_type, cells in columns.cells.items():
+            rows = cells.rows + start
+            used, column_of = np.unique(cells.columns, return_inverse=True)
+            keys = [(cells.names[at], data_type) for at in used.tolist()]
+            in_deleted_row = self._are_deleted(WILDCARD, rows)
+            is_deleted = np.zeros(len(rows), np.bool_) if in_deleted_row is None else in_deleted_row
+            for at, (name, _) in enumerate(keys if self._deleted_rows else ()):
+                if (is_hidden := self._are_deleted(name, rows)) is not None:
+                    is_deleted |= is_hidden & (column_of == at)
+            hashes = point_hashes(self._row_hashes[rows], salts_of(keys)[column_of], cells.values, data_type)
+            numbers = np.array([self._number_of(key) for key in keys], np.intp)[column_of]
+            yield _Points(rows[~is_deleted], numbers[~is_deleted], hashes[~is_deleted])
+
+    def _are_deleted(self, name: str, rows: Positions) -> Mask | None:
+        """None if no deletion affects this measurement."""
+        if name not in self._deleted_rows:
+            return None
+        is_deleted: Mask = (self._deleted_rows[name][rows >> 3] >> (rows & 7) & 1).astype(np.bool_)
+        return is_deleted
+
+    def _number_of(self, key: ColumnKey) -> int:
+        return self._column_numbers.setdefault(key, len(self._column_numbers))
+
+
+def _columns_of(blocks: Sequence[DeviceRows]) -> Iterator[tuple[ColumnKey, Column]]:
+    """The cells of each column of some blocks, one block after the other. All blocks have the same columns."""
+    tables = [table_of(rows.columns.source) for rows in blocks if isinstance(rows.columns, NumberArrays)]
+    if tables:
+        for key, bits in zip(blocks[0].columns, np.concatenate(tables, axis=1), strict=True):
+            yield key, Column(bits.view(NATIVE[key[1]]))
+        return
+    for key in blocks[0].columns:
+        columns = [rows.columns[key].expanded() for rows in blocks]
+        values = np.concatenate([column.values for column in columns])
+        if all(column.valid is None for column in columns):
+            yield key, Column(values)
+        else:
+            masks = [np.ones(len(each.values), np.bool_) if each.valid is None else each.valid for each in columns]
+            yield key, Column(values, np.concatenate(masks))
+
+
+def _equal_the_next(numbers: Positions) -> Mask:
+    are_equal: Mask = numbers[:-1] == numbers[1:]
+    return are_equal
+
+
+def _sum_of(hashes: Hashes) -> Checksum:
+    return Checksum(len(hashes), int(hashes.sum(dtype=np.uint64)))
