@@ -108,6 +108,8 @@ class World:
 
     may_replicas_differ = False
     """True in a scene that changes the points of one replica."""
+    expects_failed_jobs = False
+    """True in a scene that plants a fault in flushes or compactions."""
 
     def __init__(
         self, seed: str, show: Callable[[str], None] | None = None, adjust: Callable[[Knobs], Knobs] | None = None
@@ -304,8 +306,17 @@ class World:
                 raise Violated(self._violations[0])
             self._run(self.scheduler.now_us + step_us)
 
+    def _check_jobs(self) -> None:
+        """A failed proof changes no answer, so no other check would notice the fault behind it."""
+        for node in (node for node in self.nodes if node.is_alive and not self.expects_failed_jobs):
+            for member in node.node.groups:
+                for job in member.store.failed_jobs.by_input.values():
+                    if "/schema-" not in job.reason:  # A merge also waits for a damaged schema file.
+                        self.violated(f"a job of node {node.number} has failed: {job.reason}")
+
     def _run(self, until_us: int, stop: Callable[[], bool] | None = None) -> None:
         self.scheduler.run_until(until_us, stop)
+        self._check_jobs()
         if self._violations:
             raise Violated(self._violations[0])
 
