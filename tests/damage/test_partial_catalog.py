@@ -110,8 +110,9 @@ def test_a_directory_that_was_copied_across_a_flush_names_the_gap(server, tmp_pa
     assert "1970-01-01T00:00:02.9" in gap
 
 
-def test_an_outdated_manifest_keeps_its_deletions_and_gets_the_newer_files(server):
-    write(server, 0, 12)
+@pytest.mark.parametrize("seconds", [3, 12], ids=["without pages", "with a replaced page"])
+def test_an_outdated_manifest_keeps_its_deletions_and_gets_the_newer_files(server, seconds):
+    write(server, 0, seconds)
     server.sql("DELETE FROM root.a.d.s WHERE time >= 1200 AND time < 11500")
     # This removes nothing, so the oldest file counts as having applied more deletions than the newer ones.
     server.sql("CREATE TIMESERIES root.a.e.s INT32", "DELETE FROM root.a.e.s WHERE time < 500", "FLUSH")
