@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput
+from iotdb_cluster.errors import FileDamaged, MalformedInput
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
@@ -285,6 +285,5 @@ def test_an_impossible_footer_with_right_checksums_is_damage(bench_over, monkeyp
     without_proofs(monkeypatch.setattr)
     bench = one_series(bench_over)
     (path,) = bench.data_paths
-    with pytest.raises(Corruption, match=path):
-        bench.opened()
+    assert path == bench.opened().damage.path
     assert [path] == [damage.path for damage in damage_in(bench.disk, DIRECTORY)]
