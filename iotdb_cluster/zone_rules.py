@@ -34,7 +34,7 @@ def rules_version() -> str:
 def named_zone(name: str) -> tzinfo:
     """Raises `ZoneInfoNotFoundError`, `ValueError` or `OSError` for a name that is no zone."""
     if name not in _loaded:
-        _loaded[name] = _load(name)
+        _loaded[name] = load_zone(name)
     return _loaded[name]
 
 
@@ -54,15 +54,37 @@ def zone_names() -> frozenset[str]:
     return frozenset(zoneinfo.available_timezones())
 
 
-def _load(name: str) -> tzinfo:
-    if _system_version() >= tzdata.IANA_VERSION or name not in _packaged_names():
+def is_utc(name: str) -> bool:
+    return name.removeprefix("Etc/") in ("UTC", "UCT", "Universal", "Zulu")
+
+
+def system_rules_year() -> int | None:
+    """The year of the release that the system's files, and so the C library, follow. None if they do not say."""
+    version = _system_version()
+    return int(version[:4]) if version else None
+
+
+def place_names() -> list[str]:
+    """The zones of all countries, without old spellings."""
+    lines = resources.files(tzdata).joinpath("zoneinfo", "zone.tab").read_text(encoding="utf-8").splitlines()
+    return [line.split("\t")[2] for line in lines if not line.startswith("#")]
+
+
+def load_zone(name: str) -> tzinfo:
+    """As `named_zone`, but the zone does not count as in use.
+
+    A mount on the link `/etc/localtime` overwrites one of the system's files, usually that of UTC. So these files are
+    read only if they can have newer rules.
+    """
+    may_be_newer = _system_version() > tzdata.IANA_VERSION and not is_utc(name)
+    if may_be_newer or name not in packaged_names():
         return ZoneInfo(name)
     with resources.files(tzdata).joinpath("zoneinfo", *name.split("/")).open("rb") as file:
         return _PackagedZone.from_file(file, key=name)
 
 
 @cache
-def _packaged_names() -> frozenset[str]:
+def packaged_names() -> frozenset[str]:
     return frozenset(resources.files(tzdata).joinpath("zones").read_text(encoding="ascii").split())
 
 

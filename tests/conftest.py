@@ -5,6 +5,7 @@ import hashlib
 import os
 import signal
 import sys
+import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -43,6 +44,7 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ["IOTDB_PASSWORD_HASH_ROUNDS"] = "1"
     # Sessions are in the time zone of the machine, and tests expect the same answers on all machines.
     os.environ["TZ"] = "UTC"
+    time.tzset()
 
 
 @pytest.fixture(scope="session", autouse=True)

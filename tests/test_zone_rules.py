@@ -45,6 +45,12 @@ def test_the_newer_source_counts(system_files, first_line, hours):
     assert (hours == 9) == (rules_version() == "2999a")
 
 
+def test_utc_never_comes_from_the_system(system_files):
+    (system_files / "tzdata.zi").write_text("# version 2999a\n")
+    shutil.copy(system_files / "Europe/Berlin", system_files / "Zulu")
+    assert timedelta() == datetime(2024, 1, 1, tzinfo=named_zone("Zulu")).utcoffset()
+
+
 def test_no_other_module_loads_a_zone():
     sources = Path(iotdb_cluster.__file__).parent.rglob("*.py")
     assert ["zone_rules.py"] == [path.name for path in sources if b"ZoneInfo(" in path.read_bytes()]

@@ -18,6 +18,7 @@ from iotdb_cluster.cli.import_report import describe, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes, logged_in
+from iotdb_cluster.client.encoding.local_time import machine_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
 from iotdb_cluster.types.messages.wording import counted
@@ -147,6 +148,7 @@ def _import(
                 zone,
                 session,
                 unit_session=unit_session,
+                is_zone_known=bool(options.time_zone) or machine_zone().is_known,
                 skip_bad=bad_rows is not None,
                 on_progress=on_progress,
                 unpacked_max_bytes=unpacked_max_bytes,

@@ -39,6 +39,7 @@ from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
 from iotdb_cluster.settings import host_fault, new_secret
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.tls import VALID_DAYS
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.identity import NodeId
 
 AnyConfOption = Annotated[
@@ -83,6 +84,10 @@ def init(
         Path | None,
         typer.Option(metavar="DIR", show_default="authority, with --tls", help="Issue the certificates from DIR."),
     ] = None,
+    time_zone: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", show_default="this machine's", help="Time zone, such as Europe/Berlin."),
+    ] = None,
     if_needed: IfNeededOption = False,
 ) -> None:
     """Write the configuration for one machine or several.
@@ -105,6 +110,8 @@ def init(
     authority = authority or (directory / "authority" if tls else None)
     if join and password is not None:
         raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
+    if join and time_zone:
+        raise CommandRefused("--time-zone has no effect with --join: a new node gets that of the existing one")
     if join and installs:
         raise CommandRefused("--install is for a new cluster: pass --systemd, and run 'install' on the new machine")
     if conf is not None and not join:
@@ -113,11 +120,19 @@ def init(
     installation = Installation() if installs else None
     systemd = systemd or installs
     hosts = hosts or []
+    time_zone = normalised(time_zone) if time_zone else None
     if if_needed:
         has_tls = authority is not None
         _exit_if_done(
             already_initialised(
-                directory, hosts, password, systemd=systemd, has_tls=has_tls, installation=installation, joined=existing
+                directory,
+                hosts,
+                password,
+                systemd=systemd,
+                has_tls=has_tls,
+                installation=installation,
+                joined=existing,
+                time_zone=time_zone,
             )
         )
     if existing is not None:
@@ -127,7 +142,13 @@ def init(
         lines = write_joining_configurations(existing, directory, hosts, systemd=systemd, authority_directory=authority)
     else:
         lines = write_configurations(
-            directory, hosts, password, systemd=systemd, authority_directory=authority, installation=installation
+            directory,
+            hosts,
+            password,
+            systemd=systemd,
+            authority_directory=authority,
+            installation=installation,
+            time_zone=time_zone,
         )
         single = started_single_node()
         if hosts and single is not None:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from iotdb_cluster.client.encoding.local_time import local_time_zone
+from iotdb_cluster.client.encoding.local_time import machine_zone
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.dates.time_zones import normalised
@@ -56,7 +56,12 @@ ZoneOption = Annotated[
 
 def zone_named(option: str | None) -> str:
     """The time zone of a command: the one that its option names, or that of this machine. Raises `RequestError`."""
-    return normalised(option or local_time_zone())
+    if option:
+        return normalised(option)
+    zone = machine_zone()
+    if not zone.is_known:
+        complain(f"warning: {zone.warning('--time-zone Europe/Berlin')}")
+    return zone.zone_id
 
 
 def complain(what: str) -> None:

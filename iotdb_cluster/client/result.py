@@ -31,6 +31,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.zone_rules import is_utc
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -181,6 +182,9 @@ class Result:
         for place, column in enumerate(table.columns):
             if column.null_count and _has_large_integers(column):
                 frame.isetitem(place, column.to_pandas(types_mapper={pa.int64(): pandas.Int64Dtype()}.get))
+            elif pa.types.is_timestamp(column.type) and is_utc(column.type.tz):
+                # Arrow has read the system's file of UTC, which a container's mount may have overwritten.
+                frame.isetitem(place, frame.iloc[:, place].dt.tz_convert(UTC))
         return frame.set_index(TIME) if self.has_time else frame
 
     def close(self) -> None:
@@ -288,13 +292,11 @@ def import_optional(module: str) -> Any:
 
 @lru_cache
 def _arrow_time(zone: tzinfo, precision: Precision) -> pa.DataType:
-    """Arrow's type for times in a zone. It is in UTC if Arrow does not know the zone, such as +08:00:30."""
+    """Arrow's type for times in a zone. It is in UTC if Arrow cannot name the zone, such as +08:00:30."""
     try:
-        kind = pa.timestamp(precision.value, zone)
-        pa.scalar(0, kind).cast(pa.string())
+        return pa.timestamp(precision.value, zone)
     except pa.ArrowInvalid:
         return pa.timestamp(precision.value, UTC)
-    return kind
 
 
 def _arrow(column: Column, kind: pa.DataType) -> pa.Array:

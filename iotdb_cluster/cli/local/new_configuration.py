@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.encoding.local_time import local_time_zone
+from iotdb_cluster.client.encoding.local_time import NO_ZONE, machine_zone
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
@@ -33,6 +33,7 @@ def write_configurations(
     systemd: bool,
     authority_directory: Path | None = None,
     installation: Installation | None = None,
+    time_zone: str | None = None,
 ) -> list[str]:
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
@@ -40,7 +41,7 @@ def write_configurations(
     Raises `CommandRefused` or `StartRefused` before anything is written.
     """
     hosts, zones = split_zones(hosts)
-    shared = _shared_settings(hosts, password, systemd=systemd)
+    shared = _shared_settings(hosts, password, time_zone or _zone_of_machine(), systemd=systemd)
     Settings(**shared).check_for_new_cluster()
     shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:
@@ -135,13 +136,21 @@ def new_cluster_settings(time_zone: str) -> dict[str, Any]:
     return {"require_read_schema": True, "time_zone": time_zone, "http_time_zone": time_zone}
 
 
-def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:
+def _zone_of_machine() -> str:
+    """Raises `CommandRefused` if it is unknown, because the present offset would be wrong for a part of each year."""
+    zone = machine_zone()
+    if not zone.is_known:
+        raise CommandRefused(f"{NO_ZONE}. Name the zone of the cluster, as in --time-zone Europe/Berlin")
+    return zone.zone_id
+
+
+def _shared_settings(hosts: Sequence[str], password: str | None, time_zone: str, *, systemd: bool) -> dict[str, Any]:
     default = Settings()
     seeds = seeds_of(hosts)
     values: dict[str, Any] = {
         "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
-        **new_cluster_settings(local_time_zone()),
+        **new_cluster_settings(time_zone),
         **directory_settings(systemd=systemd),
     }
     if hosts:

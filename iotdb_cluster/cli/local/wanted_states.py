@@ -38,6 +38,7 @@ def already_initialised(
     has_tls: bool,
     installation: Installation | None = None,
     joined: Path | None = None,
+    time_zone: str | None = None,
 ) -> str | None:
     """For `init`. With `--join`, `joined` is the existing node's configuration. Raises `CommandRefused`.
 
@@ -56,6 +57,7 @@ def already_initialised(
     shared: dict[str, Any] = {**(REQUIRE_TLS if has_tls and joined is None else {})}
     shared |= directory_settings(systemd=True) if systemd else {}
     shared |= {} if password is None else {"password": password}
+    shared |= {} if time_zone is None else {"time_zone": time_zone}
     if joined is None:
         shared["seed_nodes"] = seed_nodes_text(sorted(seeds_of(hosts)))
         shared["cluster_secret"] = next(iter(found.values())).settings.cluster_secret

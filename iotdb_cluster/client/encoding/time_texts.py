@@ -1,16 +1,22 @@
-"""Times as people and statements read them."""
+"""Times as people and statements read them.
 
-from datetime import UTC, datetime, timedelta, tzinfo
+Arrow must never format a timestamp that has a zone. It takes the rules from the system's files, even for UTC, and those
+may be outdated, overwritten or missing.
+"""
+
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_S = 86_400
+_PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 _NUMBER_MAX = 2**63 - 1
 _FIRST_S, _END_S = (
     round(day.timestamp()) for day in (datetime(1, 1, 2, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC))
@@ -28,32 +34,54 @@ def time_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
 
     Times outside the calendar are plain numbers.
     """
-    if column.type.tz is not None and has_rules(column.type.tz):
-        texts = _in_named_zone(column)
-    else:
-        texts = column.cast(pa.string())
-        if column.type.tz != "UTC":
-            texts = pc.utf8_replace_slice(texts, -2, -2, ":")
-    texts = pc.replace_substring(texts, " ", "T")
+    texts = pc.replace_substring(_with_offsets(column, ":"), " ", "T")
     numbers = column.cast(pa.int64())
-    seconds = pc.floor(pc.divide(numbers.cast(pa.float64(), safe=False), Precision(column.type.unit).per_second))
+    seconds = pc.floor(pc.divide(numbers.cast(pa.float64(), safe=False), _PER_SECOND[column.type.unit]))
     has_date = pc.and_(pc.greater_equal(seconds, _FIRST_S), pc.less(seconds, _END_S))
     return pc.if_else(has_date, texts, numbers.cast(pa.string()))
 
 
-def _in_named_zone(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    """Arrow would take the rules of the zone from the system's files, even if they are outdated."""
-    per_second = Precision(column.type.unit).per_second
-    numbers = column.cast(pa.int64())
-    filled = numbers.fill_null(0).to_numpy()
-    # A statement takes no offset with seconds, which some zones had before 1972.
-    minutes = np.trunc(utc_offsets_s(filled // per_second, zone_of(column.type.tz)) / 60).astype(np.int64)
-    limit = _NUMBER_MAX - _DAY_S * per_second
-    minutes[(filled < -limit) | (filled > limit)] = 0
+def cast_in_zone(column: pa.Array, kind: pa.DataType) -> pa.Array:
+    """As Arrow's `cast`, but timestamps become strings and dates by our rules of their zone."""
+    if pa.types.is_timestamp(column.type) and column.type.tz is not None:
+        if kind == pa.string():
+            return _with_offsets(column, "")
+        if pa.types.is_date(kind):
+            column = _wall_clocks(column, _offset_minutes(column))
+    return column.cast(kind)
+
+
+def _with_offsets(column: pa.ChunkedArray, separator: str) -> pa.ChunkedArray:
+    minutes = _offset_minutes(column)
+    clocks = _wall_clocks(column, minutes).cast(pa.string())
+    if column.type.tz == "UTC":
+        return pc.binary_join_element_wise(clocks, "Z", "")
     distinct, positions = np.unique(minutes, return_inverse=True)
-    offsets = [f"{'-' if count < 0 else '+'}{abs(count) // 60:02}:{abs(count) % 60:02}" for count in distinct.tolist()]
-    clocks = pc.add(numbers, minutes * 60 * per_second).cast(pa.timestamp(column.type.unit)).cast(pa.string())
+    offsets = [
+        f"{'-' if count < 0 else '+'}{abs(count) // 60:02}{separator}{abs(count) % 60:02}"
+        for count in distinct.tolist()
+    ]
     return pc.binary_join_element_wise(clocks, pa.array(offsets, pa.string()).take(positions), "")
+
+
+def _offset_minutes(column: pa.ChunkedArray) -> np.ndarray:
+    try:
+        zone = zone_of(normalised(column.type.tz))
+    except RequestError as error:  # A user's file may name any zone.
+        raise pa.ArrowInvalid(error.message) from error
+    per_second = _PER_SECOND[column.type.unit]
+    numbers = column.cast(pa.int64()).fill_null(0).to_numpy()
+    # A statement takes no offset with seconds, which some zones had before 1972.
+    minutes: np.ndarray = np.trunc(utc_offsets_s(numbers // per_second, zone) / 60).astype(np.int64)
+    limit = _NUMBER_MAX - _DAY_S * per_second
+    minutes[(numbers < -limit) | (numbers > limit)] = 0
+    return minutes
+
+
+def _wall_clocks(column: pa.ChunkedArray, offset_minutes: np.ndarray) -> pa.ChunkedArray:
+    """The local times, as timestamps without a zone."""
+    shifts = offset_minutes * 60 * _PER_SECOND[column.type.unit]
+    return pc.add(column.cast(pa.int64()), shifts).cast(pa.timestamp(column.type.unit))
 
 
 def utc_offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
@@ -65,6 +93,8 @@ def utc_offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
         offset = (_EPOCH + timedelta(seconds=second)).astimezone(zone).utcoffset()
         return int(offset.total_seconds()) if offset else 0
 
+    if isinstance(zone, timezone):
+        return np.full(len(seconds), offset_s(0), np.int64)
     days, positions = np.unique(seconds // _DAY_S, return_inverse=True)
     at_start = np.array([offset_s(day * _DAY_S) for day in days.tolist()], np.int64)
     at_end = np.array([offset_s((day + 1) * _DAY_S) for day in days.tolist()], np.int64)

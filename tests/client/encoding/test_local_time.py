@@ -11,12 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.client.dbapi import connect
-from iotdb_cluster.client.encoding import local_time
-from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.local_times import utc_times, utc_times_in_order
 from iotdb_cluster.sql.times import timestamp_of
-from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 from tests.nodes.rig import RunningNode
 
@@ -39,19 +36,6 @@ def test_columns_and_statements_read_local_times_alike(zone, times):
     texts = [at.isoformat(timespec="milliseconds") for at in times]
     local_ms = np.array([np.datetime64(text, "ms") for text in texts], "datetime64[ms]").astype(np.int64)
     assert [timestamp_of(text, ZoneInfo(zone)) for text in texts] == utc_times(local_ms, ZoneInfo(zone)).tolist()
-
-
-def test_the_zone_of_the_machine(monkeypatch):
-    monkeypatch.setenv("TZ", "Europe/Berlin")
-    assert "Europe/Berlin" == local_time_zone()
-    monkeypatch.setenv("TZ", ":Etc/UTC")
-    assert "UTC" == local_time_zone()
-    monkeypatch.delenv("TZ")
-    monkeypatch.setattr(local_time, "_linked_zone", lambda: "")
-    monkeypatch.setattr(local_time, "_written_zone", lambda: "America/New_York")
-    assert "America/New_York" == local_time_zone()
-    monkeypatch.setattr(local_time, "_written_zone", lambda: "")
-    assert datetime.now().astimezone().utcoffset() == datetime.now(zone_of(local_time_zone())).utcoffset()
 
 
 def test_one_rule_for_all_that_a_session_takes_and_gives(node: RunningNode):

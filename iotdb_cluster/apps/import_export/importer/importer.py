@@ -105,6 +105,7 @@ def open_import(
     session: Session | None,
     *,
     unit_session: Session | None = None,
+    is_zone_known: bool = True,
     skip_bad: bool = False,
     on_progress: Callable[[Progress], None] = lambda at: None,
     unpacked_max_bytes: int = UNPACKED_MAX_BYTES,
@@ -114,6 +115,7 @@ def open_import(
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
     `unit_session` is of the same user, in the current dialect. Without it, units are neither looked up nor stored.
+    Unless `is_zone_known`, `zone` is only the machine's present offset, and local times in it are refused.
     """
     with temporary_directory("iotdb-import-") as directory:
         job = ImportJob(Path(directory), SeriesUnits(unit_session))
@@ -125,7 +127,7 @@ def open_import(
                     layout = Layout.of(source.name, options)
                     job.layouts.append(layout)
                     planner.add(open_table(source, layout, spool), layout, zone)
-            planner.finish(options)
+            planner.finish(options, guessed_zone=None if is_zone_known else zone)
         except (ValueRefused, PathIllegal, MalformedInput) as error:
             error.message = printable(error.message)
             job.refusal = error
@@ -159,7 +161,7 @@ class _Planner:
             self._candidates.setdefault(each.names, each)
         self._files.append(_File(table, layout, is_descending(layout, sample)))
 
-    def finish(self, options: ImportOptions) -> None:
+    def finish(self, options: ImportOptions, guessed_zone: str | None) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
         self._check_lines()
         plan, suggestion = self._best_plan()
@@ -171,6 +173,11 @@ class _Planner:
         for survey in plan.surveys:
             check_times(survey, options)
             if survey.rows and survey.reader.times.is_local:
+                if survey.reader.layout.time_zone == guessed_zone:
+                    raise ValueRefused(
+                        f"{survey.reader.layout.file}: has times without an offset, and the zone of this machine is "
+                        "unknown. Pass their zone as --time-zone"
+                    )
                 per_second = self._precision.per_second
                 check_zone(survey.reader.layout, survey.first // per_second, survey.last // per_second)
         self._job.units.check(plan.surveys, self._job.layouts)

@@ -25,7 +25,7 @@ from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
-from iotdb_cluster.client.encoding.time_texts import format_timestamp
+from iotdb_cluster.client.encoding.time_texts import cast_in_zone, format_timestamp
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Mask
@@ -243,7 +243,7 @@ def _are_no_dates(numbers: pa.Array) -> Mask:
 def _cell_text(cells: pa.Array, row: int) -> str:
     """A cell for a message. Arrow writes dates itself, because those of Python end with the year 9999."""
     cell = cells[row : row + 1]
-    return str((cell.cast(pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
+    return str((cast_in_zone(cell, pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
 
 
 def all_rows(readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows, int, int]]:

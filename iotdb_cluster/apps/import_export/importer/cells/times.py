@@ -16,6 +16,7 @@ from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS, local_
 from iotdb_cluster.apps.import_export.importer.cells.time_patterns import PatternReader
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import DayCounter
 from iotdb_cluster.apps.import_export.importer.cells.values import cast_or_none, mask_of
+from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.arrow import is_local, times_of
 from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.storage.columns.frames import Mask
@@ -74,8 +75,8 @@ def as_texts(columns: list[pa.Array]) -> pa.Array:
                 pa.string(),
             )
         elif pa.types.is_timestamp(column.type) and len(columns) > 1:
-            column = column.cast(pa.date32())
-        texts.append(column.cast(pa.string()).fill_null(""))
+            column = cast_in_zone(column, pa.date32())
+        texts.append(cast_in_zone(column, pa.string()).fill_null(""))
     return texts[0] if len(texts) == 1 else pc.binary_join_element_wise(*texts, " ")
 
 

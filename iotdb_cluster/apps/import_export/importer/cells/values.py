@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.storage.columns.frames import Mask
 
 Kinds: TypeAlias = NDArray[np.uint64]
@@ -238,7 +239,7 @@ def cast_or_none(column: pa.Array, kind: pa.DataType) -> pa.Array | None:
         # Check a few values first. Arrow writes an error message for each bad one, which is slow for a whole column.
         return None
     try:
-        return column.cast(kind)
+        return cast_in_zone(column, kind)
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
         return None
 

@@ -18,6 +18,7 @@ from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
     batches_of,
 )
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch
+from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
 
@@ -145,5 +146,7 @@ def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
 
 def _record(columns: Sequence[pa.Array], before: int, row: int) -> tuple[int, list[str]]:
     cells = [column[row : row + 1] for column in columns]
-    values = [(each.cast(pa.string()) if pa.types.is_temporal(each.type) else each)[0].as_py() for each in cells]
+    values = [
+        (cast_in_zone(each, pa.string()) if pa.types.is_temporal(each.type) else each)[0].as_py() for each in cells
+    ]
     return before + row + 1, ["" if value is None else str(value) for value in values]
