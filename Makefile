@@ -1,4 +1,4 @@
-# What a machine needs: Python 3.11 or later with venv, make, and a package index for the first installation.
+# What a machine needs: Linux, Python 3.11 or later with venv, make, and a package index for the first installation.
 #   make run [SCENE=name] [KEEP=1]   the main job: real data, a crash, addNode and removeNode, and every point compared;
 #                                    SCENE=grow-shrink: nodes join, leave and die; SCENE=disaster: backup and restore;
 #                                    SCENE=two-sites: a pipe over a link that fails
@@ -22,8 +22,13 @@
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root
+#   make test-platforms              emulated ARM and Atom processors, Wine, and the newest Python; needs qemu-user, wine, micromamba
 #   make clean
 # .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
+
+ifneq ($(shell uname -s),Linux)
+$(error A node needs Linux. For the client alone, run 'pip install .': see docs/platforms.md)
+endif
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
@@ -31,7 +36,7 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 # The distribution's Python comes first, if it can make a virtual environment. Those that pyenv compiles are much slower.
 SYSTEM_PYTHON = $(shell /usr/bin/python3 -c 'import ensurepip' 2>/dev/null && echo /usr/bin/python3)
-PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
+PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11 python3.15; do \
   command -v $$p >/dev/null 2>&1 && $$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
 SCENE ?= load-and-lose
 KEEP ?= 0
@@ -50,7 +55,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
+  test-platforms test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -69,9 +74,32 @@ define CHECK_PYTHON
   exit 1; }
 endef
 
+PIP_INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt
+# pip names a missing wheel at once, instead of compiling for minutes. PySpark has no wheel, and needs no compiler.
+WHEELS ?= --only-binary :all: --no-binary pyspark
+
+# thriftpy2 has no wheel for Python 3.15. A machine without a C compiler gets that of Zig, for this step only.
+define BUILD_THRIFTPY2
+$(BIN)/python -c 'import sys; sys.version_info < (3, 15) or __import__("thriftpy2")' 2>/dev/null || { \
+  set -e; \
+  echo "Compiling thriftpy2, which has no wheel for this Python ..."; \
+  if ! command -v cc >/dev/null; then \
+    zig="$$(cd $(VENV) && pwd)/zig"; \
+    trap 'rm -rf "$$zig"' EXIT; \
+    $(PIP_INSTALL) --only-binary :all: --target "$$zig" ziglang; \
+    export PATH="$$zig/ziglang:$$PATH" ZIG_GLOBAL_CACHE_DIR="$$zig/cache"; \
+    export CC="zig cc -mcpu=baseline" LDSHARED="zig cc -mcpu=baseline -shared"; \
+  fi; \
+  $(PIP_INSTALL) thriftpy2; }
+endef
+
 define INSTALL
 @echo "Installing the project and its extra '$(1)' into $(VENV) ..."
-@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[$(1)]'
+@$(BUILD_THRIFTPY2)
+@$(PIP_INSTALL) $(WHEELS) -e '.[$(1)]' || { \
+  echo "If pip names a library above, it may have no wheel for this Python and machine: see docs/platforms.md." >&2; \
+  echo "To compile it, add WHEELS= to this command." >&2; \
+  exit 1; }
 endef
 
 which-python:
@@ -195,7 +223,7 @@ test-years: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10
 
 # The long tests in these places have targets of their own.
-OWN_TARGETS := tests/package tests/upgrade tests/power_cuts tests/linearizability tests/process/test_slow_links.py $(YEARS) $(VERSIONS)
+OWN_TARGETS := tests/package tests/platforms tests/upgrade tests/power_cuts tests/linearizability tests/process/test_slow_links.py $(YEARS) $(VERSIONS)
 
 test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10
@@ -213,6 +241,9 @@ test-linearizability: $(VENV)/.has-test
 
 test-package: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" tests/package --no-skips --durations=10
+
+test-platforms: $(VENV)/.has-test
+	$(PYTEST) -m "process and long" tests/platforms --no-skips --durations=10
 
 # Without --no-skips, a language whose tools are missing could look as if it had passed.
 test-thrift: $(VENV)/.has-test

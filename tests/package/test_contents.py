@@ -18,7 +18,7 @@ def versions_in(text, pattern):
 def test_the_package_has_the_tested_libraries_their_licences_the_idl_and_the_scripts(packages, tmp_path):
     on_host("dpkg-deb", "--extract", packages[0], tmp_path)
     shipped = versions_in("\n".join(each.name for each in tmp_path.rglob("*.dist-info")), r"^(.+)-(.+)\.dist-info$")
-    tested = versions_in((PROJECT / "constraints.txt").read_text(), r"^(\S+)==(\S+)$")
+    tested = versions_in((PROJECT / "constraints.txt").read_text(), r"^(\S+)==(\S+)")
     assert ["iotdb-cluster"] == [name for name, _ in shipped - tested]
 
     licenses = tmp_path / "usr/share/doc/iotdb-cluster/licenses"
