@@ -4,8 +4,10 @@ Nothing here imports the commands for people, so that a node's process stays sma
 """
 
 from iotdb_cluster.system.init_process import run_under_init
+from iotdb_cluster.system.linux import require_linux
 
 if __name__ == "__main__":
+    require_linux("a node")
     run_under_init()  # The imports below take so long that PID 1 would miss an early SIGTERM.
 
 import argparse

@@ -1,5 +1,8 @@
 """The command `iotdb-cluster import`."""
 
+import glob
+import os
+import sys
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from functools import partial
@@ -76,6 +79,8 @@ def import_(
     iotdb-cluster import press.csv --prefix root.plant.press --dry-run
     iotdb-cluster import historian.zip --prefix root.plant --device-column Tag
     """
+    if sys.platform == "win32":
+        files = [file for pattern in files for file in _matching_files(pattern)]
     options = ImportOptions(
         prefix=prefix,
         member=member,
@@ -166,6 +171,12 @@ def _import(
         assert session is not None
         done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
     _report(done, bad_rows)
+
+
+def _matching_files(pattern: Path) -> list[Path]:
+    """The shells of Windows leave `*.csv` to the program."""
+    matches = [] if os.path.exists(pattern) else sorted(glob.glob(str(pattern)))
+    return [Path(name) for name in matches] or [pattern]
 
 
 def _check_bad_rows(bad_rows: Path, files: list[Path]) -> None:

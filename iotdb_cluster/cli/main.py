@@ -47,12 +47,23 @@ def _widen_ascii_output() -> None:
         sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
 
 
+def _use_utf_8_on_windows() -> None:
+    """Windows would convert redirected streams by its code page, and change the line ends inside of values."""
+    if isinstance(sys.stdin, io.TextIOWrapper) and not sys.stdin.isatty():
+        sys.stdin.reconfigure(encoding="utf-8-sig", errors="surrogateescape")
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.isatty():
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors, newline="\n")
+
+
 def main() -> None:
     """Run the command line. An error is one line on standard error and exit status 1."""
     run_under_init()
     _widen_ascii_output()
+    if sys.platform == "win32":
+        _use_utf_8_on_windows()
     try:
-        app()
+        # On Windows, Click would expand `*`, `$` and `%` in all arguments, also in statements and passwords.
+        app(windows_expand_args=False)
     except BrokenPipeError:
         # The reader of the output has closed it, as `head` does. Python must not write to it again at its end.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

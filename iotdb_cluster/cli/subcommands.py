@@ -9,6 +9,7 @@ import typer
 from typer.core import TyperGroup
 
 from iotdb_cluster.cli.plain_help import PlainHelpCommand
+from iotdb_cluster.system.linux import require_linux
 
 
 class Kind(Enum):
@@ -104,10 +105,15 @@ _GROUPS = {
 
 SUBCOMMANDS = {name: subcommand for group in _GROUPS.values() for name, subcommand in group.items()}
 
+PORTABLE = ("sql", "import", "export", "read")
+"""These also run on Windows and macOS."""
+
 
 def _load(name: str) -> Any:
     """Import a subcommand, and build its parser."""
     subcommand = SUBCOMMANDS[name]
+    if name not in PORTABLE:
+        require_linux(f"'{name}'")
     module, _, function_name = subcommand.function.partition(":")
     function = getattr(import_module(f"{__package__}.{module}"), function_name)
     alone = typer.Typer(add_completion=False, rich_markup_mode=None)

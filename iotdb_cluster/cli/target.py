@@ -8,8 +8,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from iotdb_cluster.cli.local.cluster import LocalNode
-from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.cli.local.single_node import configured_among
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
@@ -34,6 +32,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 
 if TYPE_CHECKING:
+    from iotdb_cluster.cli.local.cluster import LocalNode
     from iotdb_cluster.client.session import Session
 
 CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), CONFIGURED)
@@ -149,8 +148,12 @@ def meta_node(meta: Sequence[str] | None) -> Address:
     return settings.local_ip, settings.local_meta_port
 
 
-def _this_machine() -> tuple[Settings, list[LocalNode]]:
+def _this_machine() -> tuple[Settings, list["LocalNode"]]:
     """The configured node and the running local cluster. Connections then use their secrets and certificates."""
+    if sys.platform != "linux":
+        return Settings(), []
+    from iotdb_cluster.cli.local.running_clusters import running_nodes  # Other systems cannot import this.
+
     settings, local = Settings(), []
     # Users of the data often may not read the configuration, which holds secrets.
     with suppress(StartRefused, OSError):

@@ -7,8 +7,6 @@ inside the node would also take the exit statuses of its own children. So PID 1 
 import os
 import signal
 
-FORWARDED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
-
 _SENT_BY_KERNEL = 0x80
 """The `si_code` of a signal from the terminal. The terminal sends it to the child, too."""
 
@@ -17,7 +15,8 @@ def run_under_init() -> None:
     """Return in a process that is not PID 1. Call this first: before slow imports, and before any thread starts."""
     if os.getpid() != 1:
         return
-    awaited = {signal.SIGCHLD, *FORWARDED}
+    forwarded = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+    awaited = {signal.SIGCHLD, *forwarded}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # If it were ignored, the kernel would discard the exit status.
     blocked_before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     child = os.fork()

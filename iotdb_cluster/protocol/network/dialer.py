@@ -75,7 +75,8 @@ def _first_to_connect(name: HostName, ips: Sequence[str], port: int, timeout_s: 
                 sock.settimeout(timeout_s)
                 return sock.dup()  # The end of the block closes all attempts.
     code = _most_telling(errors, has_timed_out=len(errors) < len(ips))
-    raise OSError(code, os.strerror(code))
+    # On Windows, `strerror` does not know the errors of sockets.
+    raise OSError(code, getattr(socket, "errorTab", {}).get(code) or os.strerror(code))
 
 
 def _begin_connect(ip: str, port: int, sockets: ExitStack) -> socket.socket:

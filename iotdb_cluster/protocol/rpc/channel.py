@@ -11,7 +11,8 @@ from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
 from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE, Patience
-from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer, Stream
+from iotdb_cluster.protocol.rpc.portable_stream import ClientStream
+from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
@@ -93,7 +94,7 @@ class Channel:
                     # The system gave this socket the same port, so it connected to itself.
                     raise Unreachable(f"{self.name} cannot be reached: no process listens there")
                 self.ip: str = sock.getpeername()[0]
-                self._stream = Stream(sock)
+                self._stream = ClientStream(sock)
                 self._stream.tune()
                 on_error.pop_all()
         except OSError as error:

@@ -1,14 +1,13 @@
 """The only code that reads from a socket of the Thrift ports and the PostgreSQL port, or writes to one.
 
-It also encrypts.
+It also encrypts. On other systems than Linux, `PortableStream` replaces its system calls.
 """
 
-import fcntl
 import select
 import socket
 import ssl
 import struct
-import termios
+import sys
 import time
 from contextlib import suppress
 from math import inf
@@ -17,6 +16,10 @@ from typing import Any
 from iotdb_cluster.protocol.rpc.patience import Patience
 from iotdb_cluster.tls import ALERT, HANDSHAKE
 from iotdb_cluster.types.disk import Bytes
+
+if sys.platform == "linux":
+    import fcntl
+    import termios
 
 FIRST_READ_BYTES = 16 * 1024
 """Most messages are smaller, so one `recv` is enough."""
@@ -68,7 +71,7 @@ class Stream:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6)):
-            if hasattr(socket, option):
+            with suppress(AttributeError, OSError):  # macOS and older releases of Windows lack some of these.
                 self.socket.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
     def start_tls(self, context: ssl.SSLContext, host: str | None, ends_at_s: float) -> dict[str, Any] | None:
@@ -142,7 +145,7 @@ class Stream:
     def end_send(self, rest: Bytes, ends_at_s: float) -> None:
         """Send what `begin_send` has left."""
         while rest:
-            rest = rest[self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, ends_at_s)) :]
+            rest = rest[self._send(rest, ends_at_s) :]
 
     def end_send_patiently(self, rest: Bytes, patience: Patience) -> None:
         """As `end_send`, but for as long as the other side keeps taking bytes.
@@ -153,7 +156,7 @@ class Stream:
         while rest:
             poll_at_s = min(patience.ends_at_s, time.monotonic() + POLL_S)
             with suppress(BlockingIOError):
-                rest = rest[self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, poll_at_s)) :]
+                rest = rest[self._send(rest, poll_at_s) :]
             self.count_delivered(patience, len(rest))
             if rest and patience.is_over:
                 raise BlockingIOError("the other side takes no more bytes")
@@ -197,6 +200,9 @@ class Stream:
     def close(self) -> None:
         self.socket.close()
         self._tls = None
+
+    def _send(self, data: Bytes, ends_at_s: float) -> int:
+        return self.socket.send(data, self._limit(socket.SO_SNDTIMEO, ends_at_s))
 
     def _receive(self, max_bytes: int, ends_at_s: float, flags: int = 0) -> bytes:
         received = self.socket.recv(max_bytes, flags | self._limit(socket.SO_RCVTIMEO, ends_at_s))

@@ -13,10 +13,17 @@ import pytest
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.protocol.rpc import caller, channel
 from iotdb_cluster.protocol.rpc.caller import Liveness, ThriftClient, shared_codec
+from iotdb_cluster.protocol.rpc.portable_stream import PortableStream
+from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from tests.protocol.rpc.rig import ECHO, SERVICE, framed
 
 Peer = Callable[[socket.socket], None]
+
+
+@pytest.fixture(autouse=True, params=[Stream, PortableStream])
+def each_stream(request, monkeypatch):
+    monkeypatch.setattr(channel, "ClientStream", request.param)
 
 
 @contextmanager

@@ -1,0 +1,9 @@
+"""Only the client is portable. A node, and the commands that manage one, use calls that other systems lack."""
+
+import sys
+
+
+def require_linux(what: str) -> None:
+    """Exit with one line on another system. Call this before the imports that would fail there."""
+    if sys.platform != "linux":
+        sys.exit(f"iotdb-cluster: {what} needs Linux; only sql, import, export, read and the Python client work here")
