@@ -103,6 +103,13 @@ def test_a_row_without_a_whole_result_rounds_no_other_row(odd):
         values(large, **rows)
 
 
+def test_a_cast_refuses_the_first_number_beyond_int64():
+    assert [-(2**63)] == values("CAST(s * -9223372036854775808.0 AS INT64)", s=[1])
+    for expression in ("CAST(s * 9223372036854775808.0 AS INT64)", "s + CAST(9223372036854775808.0 AS INT64)"):
+        with pytest.raises(ExpressionRefused, match="beyond its range"):
+            values(expression, s=[1])
+
+
 def test_too_many_operators_without_a_whole_result_are_refused_rather_than_rounded():
     """Each of the first rows makes another operator take `% 0`."""
     zeros = " + ".join(f"0 % (s - {number})" for number in range(1, 9))

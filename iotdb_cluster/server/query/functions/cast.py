@@ -42,6 +42,9 @@ def cast(array: Any, from_type: DataType, to_type: DataType) -> Any:
         # Arithmetic with whole numbers is DOUBLE, but its values may still be whole.
         if from_type in DECIMALS and to_type in _WHOLE and not pa.types.is_integer(array.type):
             array = pc.floor(pc.add(pc.cast(array, pa.float64()), 0.5))
+            # Arrow converts a value back to check it. ARM turns 2^63 into the largest INT64, which passes that check.
+            if pc.any(pc.equal(array, 2.0**63)).as_py():
+                raise pa.ArrowInvalid(f"{2**63} is beyond its range")
         if to_type is DataType.BOOLEAN:
             return pc.not_equal(array, pa.scalar(0, array.type))
         return pc.cast(array, ARROW_TYPES[to_type], safe=to_type in _WHOLE)
