@@ -197,7 +197,7 @@ def _show_when_serving(settings: Settings, console: str) -> None:
     if console:
         print(f"open {console}", flush=True)
     if settings.pg_port:
-        print(sql_port_notice(settings, is_served=bool(report and report.pg_port)), flush=True)
+        print(sql_port_notice(settings, report), flush=True)
 
 
 def _write_pid(path: Path) -> None:

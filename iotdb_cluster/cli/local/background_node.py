@@ -42,6 +42,7 @@ from iotdb_cluster.storage.partition.zones import IDENTIFIERS
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
 
@@ -103,7 +104,7 @@ class BackgroundNode:
             report = self.own_report(process)
             state = start_progress(report)
             if process.poll() is not None:
-                raise NodeEnded(self._last_message(), process.returncode)
+                raise NodeEnded(self._cause_of_exit(process.returncode), process.returncode)
             up_since_s = min(up_since_s, time.monotonic()) if state.is_up else float("inf")
             if state.is_settled or time.monotonic() >= up_since_s + LEADER_TIMEOUT_S:
                 self._say(f"node started as process {process.pid}: {state.words}")
@@ -164,7 +165,7 @@ class BackgroundNode:
         if self.settings.http_port:
             self._say(self._console_line())
         if self.settings.pg_port:
-            self._say(sql_port_notice(self.settings, is_served=bool(report.pg_port)))
+            self._say(sql_port_notice(self.settings, report))
 
     def _console_line(self) -> str:
         """Wait for the line in which the node names the address of its gateway."""
@@ -203,6 +204,12 @@ class BackgroundNode:
     def _new_lines(self, path: Path) -> list[str]:
         text = path.read_bytes()[self._read_from.get(path, 0) :] if path.exists() else b""
         return [line.strip() for line in text.decode(errors="replace").splitlines() if line.strip()]
+
+    def _cause_of_exit(self, status: int) -> str:
+        """A node that a signal has ended had no time for a last message."""
+        if status < 0:
+            return f"{explain_exit(status)} (see {self.directory / OUTPUT_FILE})"
+        return self._last_message()
 
     def _last_message(self) -> str:
         """The last line that the node has printed or logged since its start, and the file that has it."""
@@ -271,7 +278,7 @@ class BackgroundNode:
 
         def check_runs() -> None:
             if process is not None and process.poll() is not None:
-                raise NodeEnded(self._last_message(), process.returncode)
+                raise NodeEnded(self._cause_of_exit(process.returncode), process.returncode)
             if process is None and not self.is_running:
                 raise NodeEnded(self._last_message(), 1)
 

@@ -35,6 +35,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.system.new_files import make_directories, write_file
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.report import Report
 
 LOOPBACK = "127.0.0.1"
@@ -310,11 +311,15 @@ class LocalCluster:
         node.process = spawn_node(conf, output, mode, detached=self.detached, environment=without_settings(os.environ))
 
     def wait_until_ready(
-        self, timeout_s: float = READY_TIMEOUT_S, *, give_up: Callable[[], bool] = lambda: False
+        self,
+        timeout_s: float = READY_TIMEOUT_S,
+        *,
+        give_up: Callable[[], bool] = lambda: False,
+        on_wait: Callable[[], None] = lambda: None,
     ) -> None:
         """Wait until every node knows the table, agrees on a leader for every group, and has its gateway.
 
-        Returns early if `give_up` returns True. Raises `StartRefused`.
+        Returns early if `give_up` returns True. Raises `StartRefused`, or what `on_wait` raises between two polls.
         """
         ends_at = time.monotonic() + timeout_s
         missing = "no node has responded"
@@ -333,6 +338,7 @@ class LocalCluster:
                     # Another cluster that started at the same time may have taken the port first.
                     node.rpc_port, node.pg_port = report.rpc_port, report.pg_port
                 return
+            on_wait()
             time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.directory}/node*")
 
@@ -432,13 +438,16 @@ def why_not_ready(reports: Sequence[Report | None]) -> str:
 
 
 def last_output(node: LocalNode) -> str:
-    """The last line that a node has printed, or logged if it printed nothing."""
+    """The last line that a node has printed, or logged if it printed nothing. After a signal, its cause instead."""
+    status = None if node.process is None else node.process.poll()
+    if status is not None and status < 0:
+        return f"{explain_exit(status)} (see {node.directory / 'output.txt'})"
     for name in ("output.txt", "log/node.log"):
         path = node.directory / name
         lines = path.read_text(encoding="utf-8", errors="replace").split("\n") if path.exists() else []
         if said := [line for line in lines if line.strip()]:
             return said[-1]
-    return f"exit status {None if node.process is None else node.process.poll()}"
+    return f"exit status {status}"
 
 
 def _lock(directory: Path, held: ExitStack) -> None:

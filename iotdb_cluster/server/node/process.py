@@ -120,7 +120,9 @@ class NodeProcess:
         self._attach_machine()
         self._sql_link = SqlProcessLink()
         self._servers = self._bind(codec)
-        self._sql_port = SqlPortSupervisor.open(settings, self._sql_link) if gateway is not None else None
+        self._sql_port = (
+            SqlPortSupervisor.open(settings, self._sql_link, self._client_tls) if gateway is not None else None
+        )
         if self._sql_port is not None:
             self._node.introductions.pg_port = settings.pg_port
         self._life_threads = {

@@ -13,6 +13,10 @@ SPILL_DIRECTORY = "standard_sql"
 EXIT_IDLE = 0
 """The exit status of a process that has had no connection for some minutes. That is no failure."""
 
+TLS_REQUEST = 80_877_103
+GSS_REQUEST = 80_877_104
+"""The codes with which a client of the port asks for encryption."""
+
 ARROW_OPTION = "iotdb_arrow_results"
 """With this startup option, a client gets each schema and batch as a CopyData message with Arrow's IPC format."""
 

@@ -14,7 +14,6 @@ from iotdb_cluster.apps.standard_sql.pg_types import BOOL, INT4, INT8, NUMERIC
 from iotdb_cluster.apps.standard_sql.protocol.channel import Channel, Message
 from iotdb_cluster.apps.standard_sql.protocol.messages import (
     CLEAR_TEXT_PASSWORD,
-    TLS_REQUEST,
     VERSION_3_0,
     FromClient,
     FromServer,
@@ -28,7 +27,7 @@ from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
+from iotdb_cluster.types.processes.sql_process import ARROW_OPTION, TLS_REQUEST
 
 LOGIN_TIMEOUT_S = 60.0
 """The first login waits until the process behind the port has started."""

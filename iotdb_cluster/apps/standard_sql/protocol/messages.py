@@ -8,8 +8,6 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 # The first message of a connection has no kind. It begins with one of these numbers.
 VERSION_3_0 = 3 << 16
 CANCEL_REQUEST = 80_877_102
-TLS_REQUEST = 80_877_103
-GSS_REQUEST = 80_877_104
 
 AUTHENTICATION_OK = 0
 CLEAR_TEXT_PASSWORD = 3

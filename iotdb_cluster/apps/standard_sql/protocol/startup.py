@@ -9,8 +9,6 @@ from iotdb_cluster.apps.standard_sql.protocol.channel import Channel
 from iotdb_cluster.apps.standard_sql.protocol.messages import (
     CANCEL_REQUEST,
     CLEAR_TEXT_PASSWORD,
-    GSS_REQUEST,
-    TLS_REQUEST,
     VERSION_3_0,
     Body,
     FromClient,
@@ -19,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.protocol.messages import (
     string,
 )
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.processes.sql_process import GSS_REQUEST, TLS_REQUEST
 
 STARTUP_MAX_BYTES = 10_000
 """The limit for the messages of a client that has not logged in."""

@@ -10,6 +10,7 @@ from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.processes.exits import ILLEGAL_INSTRUCTION, explain_exit
 from iotdb_cluster.types.status.report import Report, group_name
 
 RENEW_DAYS = 30
@@ -245,12 +246,14 @@ def process_failing(survey: Survey) -> Iterator[Finding]:
         for each in report.failing_processes:
             name, service, usual_cause = _PROCESSES.get(each.name, (f"a process {each.name}", "its port", ""))
             state = "keeps exiting, which interrupts" if each.has_served else "fails to start, so it does not serve"
-            end = f"signal {-each.exit_status}" if each.exit_status < 0 else f"status {each.exit_status}"
-            yield about_node(
-                report.node,
-                f"has {name} that {state} {service}. It has exited {each.exits} times lately, last with {end}."
-                f"{'' if each.has_served else usual_cause} See log/{each.name}.log in the node's data directory.",
-            )
+            if each.exit_status == ILLEGAL_INSTRUCTION:
+                details = f"It exits with {explain_exit(each.exit_status)}"
+            else:
+                details = (
+                    f"It has exited {each.exits} times lately, last with {explain_exit(each.exit_status)}"
+                    f"{'' if each.has_served else usual_cause} See log/{each.name}.log in the node's data directory."
+                )
+            yield about_node(report.node, f"has {name} that {state} {service}. {details}")
 
 
 # -- disks and certificates

@@ -5,38 +5,55 @@ exits when it has had no connection for some time. The port stays open, so no co
 """
 
 import json
+import platform
 import select
 import shutil
 import socket
+import subprocess
+import sys
 from contextlib import suppress
 from dataclasses import fields
 from pathlib import Path
 
+import pyarrow as pa
 import structlog
 
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.protocol.rpc.listener import listen
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.children.sql_refusal import refuse
 from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.launcher import command_for
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.processes.exits import ILLEGAL_INSTRUCTION, sql_not_served
 from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
+from iotdb_cluster.types.status.report import ProcessReport
 
 log = structlog.get_logger()
 
 LOG_FILE = "log/standard_sql.log"
 
+TRIAL_TIMEOUT_S = 30.0
+REFUSAL_PAUSE_S = 0.25
+
 
 class SqlPortSupervisor(Supervisor):
-    def __init__(self, settings: Settings, listener: socket.socket, link: SqlProcessLink) -> None:
+    def __init__(
+        self, settings: Settings, listener: socket.socket, link: SqlProcessLink, tls: Tls | None = None
+    ) -> None:
         super().__init__("standard_sql", settings, LOG_FILE)
         self._listener = listener
         self._link = link
         self._link_end: socket.socket | None = None
+        self._tls = tls
+        self._is_processor_unfit = _is_processor_unfit()
+        if self._is_processor_unfit:
+            log.warning("pg_port_not_served", why=sql_not_served(ILLEGAL_INSTRUCTION))
 
     @classmethod
-    def open(cls, settings: Settings, link: SqlProcessLink) -> "SqlPortSupervisor | None":
+    def open(cls, settings: Settings, link: SqlProcessLink, tls: Tls | None) -> "SqlPortSupervisor | None":
         """Bind `pg_port`. None if it is 0, or if the node cannot have it."""
         if not settings.pg_port:
             return None
@@ -44,10 +61,16 @@ class SqlPortSupervisor(Supervisor):
             log.warning("pg_port_not_served", why=f"http_port is {settings.http_port}, too")
             return None
         try:
-            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"), link)
+            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"), link, tls)
         except ClusterError as refusal:
             log.warning("pg_port_not_served", why=str(refusal))
             return None
+
+    @property
+    def failure(self) -> ProcessReport | None:
+        if self._is_processor_unfit:
+            return ProcessReport(self._name, exits=1, exit_status=ILLEGAL_INSTRUCTION, has_served=False)
+        return super().failure
 
     def stop(self, timeout_s: float) -> None:
         super().stop(timeout_s)
@@ -66,6 +89,8 @@ class SqlPortSupervisor(Supervisor):
                 return None
             descriptor = self._listener.fileno()
         _has_connection(descriptor, timeout_ms=None)
+        while self._is_processor_unfit and not self._end.wait(REFUSAL_PAUSE_S):
+            self._refuse_waiting_clients(ILLEGAL_INSTRUCTION)
         if self._end.is_set():
             return None
         public = {item.name: getattr(self._settings, item.name) for item in fields(Settings) if item.repr}
@@ -93,13 +118,28 @@ class SqlPortSupervisor(Supervisor):
             return
         log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))
         if not has_served:
-            self._close_waiting_connections()
+            self._refuse_waiting_clients(status)
 
-    def _close_waiting_connections(self) -> None:
-        """Their clients would otherwise wait for as long as the process fails to start."""
+    def _refuse_waiting_clients(self, status: int) -> None:
+        """They would otherwise wait for as long as the process fails to start."""
         with suppress(OSError, ValueError):  # The node stops, and has closed the port.
             while _has_connection(self._listener.fileno(), timeout_ms=0):
-                self._listener.accept()[0].close()
+                refuse(Stream(self._listener.accept()[0]), self._tls, sql_not_served(status))
+
+
+def _is_processor_unfit() -> bool:
+    """True if DuckDB crashes on this processor.
+
+    Its published builds for x86 need AVX2, but a user's own build may not. So without AVX2, a process tries to load it.
+    """
+    if platform.machine() != "x86_64" or pa.runtime_info().detected_simd_level in ("avx2", "avx512"):
+        return False
+    command = [sys.executable, "-P", "-c", "import duckdb"]
+    try:
+        trial = subprocess.run(command, capture_output=True, timeout=TRIAL_TIMEOUT_S, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return False  # The first client will start the real process, whose failure is reported.
+    return trial.returncode == ILLEGAL_INSTRUCTION
 
 
 def _has_connection(listener: int, *, timeout_ms: int | None) -> bool:

@@ -32,6 +32,8 @@ from iotdb_cluster.system.secret_files import read_secret
 from iotdb_cluster.types.helpers.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
 from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, has_placeholder
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.processes.exits import sql_not_served
+from iotdb_cluster.types.status.report import Report
 
 CONFIGURED = Path("conf")
 """The configuration directory of a command that names none."""
@@ -311,8 +313,11 @@ def client_addresses(settings: Settings) -> list[str]:
     return list(dict.fromkeys([own, *others]))
 
 
-def sql_port_notice(settings: Settings, *, is_served: bool) -> str:
+def sql_port_notice(settings: Settings, report: Report | None) -> str:
     """The line that `start` prints about the PostgreSQL port."""
-    if not is_served:
+    if report is None or not report.pg_port:
         return f"warning: standard SQL is not served: pg_port {settings.pg_port} is not free; the log has the cause"
+    for process in report.failing_processes:
+        if process.name == "standard_sql" and not process.has_served:
+            return f"warning: {sql_not_served(process.exit_status)}"
     return f"standard SQL: psql -h {settings.pg_host} -p {settings.pg_port} -U {settings.username}"
