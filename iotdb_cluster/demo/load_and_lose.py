@@ -10,6 +10,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, call_remove_node, show_shares, wait_for_exit
+from iotdb_cluster.demo.progress import wait_until_ready
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.time_line import INDENT, TimeLine
@@ -35,7 +36,7 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
     leaving = node_to_remove(cluster.nodes, restarted)
     add_node(cluster, line)
     with line.step(f"{leaving.name} is removed by a plain thriftpy2 client"):
-        call_remove_node(cluster.nodes[0], leaving, line)
+        call_remove_node(cluster, leaving, line)
         wait_for_exit(cluster, leaving, line)
         show_shares(cluster, line, are_even=False)
 
@@ -85,7 +86,7 @@ def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Consol
         line.tell(f"{lost.name} is started again from its directory", "green")
         loader.wait_for(1.0, show)
     loader.join()
-    cluster.wait_until_ready()
+    wait_until_ready(cluster)
     longest, site = loader.longest_wait_s(lost_at_s)
     line.tell(f"the longest wait of a write was {longest:.2f} s, for {site}")
     line.tell(f"the longest time without any write was {loader.longest_silence_s(lost_at_s):.2f} s")

@@ -15,15 +15,16 @@ from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.link import Link
+from iotdb_cluster.demo.progress import StallGuard
 from iotdb_cluster.demo.stations import Site, load_sites
-from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text
 
 SOURCE, TARGET = "root.plant", "root.ulm"
 SITE_COUNT = 4
 LINK_KBIT, ROUND_TRIP_S = 1_000, 0.1
-WAIT_S = 180.0
+PROGRESS_BYTES = 100_000
+"""The pipe makes progress if it sends this much. Mere attempts to connect send less."""
 _FAULTY = "temperature"
 
 
@@ -57,7 +58,7 @@ def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -
         words = ["pipe", "ulm", f"--node={','.join(nodes)}", f"--database={SOURCE}"]
         words += [f"--to={address_text(link.address)}", f"--as={TARGET}", "--deletes", "--every=1s"]
         with _running(words, console):
-            _wait_until_delivered(edge)
+            _wait_until_delivered(edge, link)
 
             tell("The link fails. The station collects the other half, corrects the faulty day, and loses a node.")
             link.cut()
@@ -65,13 +66,13 @@ def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -
             edge.insert_tablet(faulty.device, [_FAULTY], ["FLOAT"], day.times, [day.values])
             edge.execute(f"DELETE FROM {faulty.device}.{_FAULTY} WHERE time > {times[0]} AND time < {times[1]}")
             cluster.kill(cluster.nodes[0])
-            _wait_for(lambda: bool(_details(edge)["ExceptionMessage"]), "the station knows that the pipe waits")
+            _wait_for(lambda: bool(_details(edge)["ExceptionMessage"]), "the station knows that the pipe waits", link)
             console.print(f"SHOW PIPES says: {_details(edge)['ExceptionMessage']}", markup=False, soft_wrap=True)
 
             tell("The link comes back, and fails once more in the middle of a request.")
             link.fail_after(50_000)
             link.restore()
-            _wait_until_delivered(edge)
+            _wait_until_delivered(edge, link)
         console.print(f"{(link.sent_bytes + link.received_bytes) / 1_000:,.0f} kB have crossed the link.")
 
         tell("Checksums prove that the sides are equal. Then every point of the centre is compared with the files.")
@@ -110,7 +111,7 @@ def _details(edge: Session) -> dict[str, object]:
     return rows[0] if rows else {}
 
 
-def _wait_until_delivered(edge: Session) -> None:
+def _wait_until_delivered(edge: Session, link: Link) -> None:
     begun_s = time.monotonic()
 
     def is_delivered() -> bool:
@@ -118,12 +119,11 @@ def _wait_until_delivered(edge: Session) -> None:
         lag_s = details.get("LagSeconds")
         return details.get("DeliveredUntil") is not None and isinstance(lag_s, float) and lag_s < waited_s
 
-    _wait_for(is_delivered, "the centre has all that the station has acknowledged")
+    _wait_for(is_delivered, "the centre has all that the station has acknowledged", link)
 
 
-def _wait_for(holds: Callable[[], bool], what: str) -> None:
-    ends_at_s = time.monotonic() + WAIT_S
+def _wait_for(holds: Callable[[], bool], what: str, link: Link) -> None:
+    guard = StallGuard(what, lambda: [link.sent_bytes // PROGRESS_BYTES])
     while not holds():
-        if time.monotonic() > ends_at_s:
-            raise CommandRefused(f"it has taken more than {WAIT_S:.0f} s until {what}")
+        guard.check()
         time.sleep(0.25)

@@ -2,6 +2,7 @@
 
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from itertools import pairwise
@@ -12,6 +13,9 @@ from iotdb_cluster.demo.stations import Site
 
 LOADERS = 4
 BEAT_S = 0.1
+PAUSE_FACTOR = 10
+"""On a slow machine, a steady writer pauses so many times as long as a write takes. The nodes have other work, too."""
+LONGEST_PAUSE_S = 5.0
 
 
 def connect(nodes: Sequence[LocalNode]) -> Session:
@@ -70,11 +74,15 @@ class Writers:
 
 
 class Loader(Writers):
-    """Writes the tablets of each site in order, with `pause_s` between them. That may change during the load."""
+    """Writes the tablets of each site in order.
+
+    With `pause_s` between them, the load lasts until `hurry`, however slow the machine is: its last tablets wait.
+    """
 
     def __init__(self, sites: Sequence[Site], nodes: Sequence[LocalNode], pause_s: float = 0.0) -> None:
         super().__init__()
-        self.pause_s = pause_s
+        self._pause_s = pause_s
+        self._hurries = threading.Event()
         self.total = sum(len(site.station.tablets) for site in sites)
         self._sites = sites
         self._nodes = nodes
@@ -82,6 +90,9 @@ class Loader(Writers):
     def start(self) -> None:
         for number in range(LOADERS):
             self._start(self._load, self._sites[number::LOADERS])
+
+    def hurry(self) -> None:
+        self._hurries.set()
 
     def wait_for(self, share: float, on_progress: Callable[[int], None] = lambda done: None) -> None:
         """Wait until this share of the tablets is acknowledged. Raises the error of a thread that failed."""
@@ -95,10 +106,12 @@ class Loader(Writers):
         # The sites take turns, so that all of them soon have data.
         writes = [(number, site, tablet) for site in sites for number, tablet in enumerate(site.station.tablets)]
         with closing(connect(self._nodes)) as session:
-            for _, site, tablet in sorted(writes, key=lambda write: write[0]):
+            for number, site, tablet in sorted(writes, key=lambda write: write[0]):
+                if self._pause_s:
+                    is_last = number == len(site.station.tablets) - 1
+                    self._hurries.wait(None if is_last else self._pause_s)
                 with self._timed(site):
                     session.insert_tablet(site.device, tablet)
-                time.sleep(self.pause_s)
 
 
 class SteadyWriters(Writers):
@@ -120,12 +133,17 @@ class SteadyWriters(Writers):
         self.join()
 
     def _beat(self, site: Site) -> None:
+        # The fastest of some writes tells the speed of the machine. A single one may have waited for an election.
+        durations_s = deque([0.0], maxlen=3)
         while not self._end.is_set():
             nodes = tuple(self._nodes)
             with connect(nodes) as session:
                 while not self._end.is_set() and nodes == tuple(self._nodes):
                     number = self.written[site.path] + 1
+                    begun_s = time.monotonic()
                     with self._timed(site):
                         session.insert_row(f"{site.path}.beat", number, ["number"], [number])
                     self.written[site.path] = number
-                    self._end.wait(BEAT_S)
+                    durations_s.append(time.monotonic() - begun_s)
+                    pause_s = max(BEAT_S, PAUSE_FACTOR * min(durations_s))
+                    self._end.wait(min(pause_s, LONGEST_PAUSE_S))

@@ -97,13 +97,15 @@ class _Watch:
 class Removal(_Watch):
     """The removal of the node at `target` (ip and meta port). One of the nodes at `asked` must name the members.
 
-    `identifier` chooses between a dead node and a new one with the same address.
+    `identifier` chooses between a dead node and a new one with the same address. `on_wait` is called between two polls,
+    and may raise to end the wait.
     """
 
     target: Address
     asked: Sequence[Address]
     say: Callable[[str], None]
     identifier: NodeId | None = None
+    on_wait: Callable[[], None] = lambda: None
     _refused_since_s: float | None = field(default=None, init=False)
     _reason: str = field(default="", init=False)
 
@@ -147,6 +149,7 @@ class Removal(_Watch):
                 self._tell(f"not removed: {report.obstacle}; the new node keeps asking")
                 return RemovalResult.REFUSED
             self._tell_reasons(report)
+            self.on_wait()
             time.sleep(POLL_S)
         self._tell("timed out; the new node keeps asking for the removal")
         return RemovalResult.LEAVING
@@ -179,12 +182,13 @@ class Removal(_Watch):
                 return self._reason
             if now_s >= ends_at_s:
                 return "timed out"
+            self.on_wait()
             time.sleep(POLL_S)
 
     def _ask_each(self, ends_at_s: float) -> int | None:
         """The first answer that is more than "ask again"; None if there is none. Raises a final refusal."""
         for address in self.asked:
-            timeout_ms = min(CALL_TIMEOUT_MS, int(max(1.0, ends_at_s - time.monotonic()) * 1000))
+            timeout_ms = int(min(CALL_TIMEOUT_MS, max(1.0, ends_at_s - time.monotonic()) * 1000))
             try:
                 with MetaClient(address, timeout_ms=timeout_ms) as client:
                     answer = client.remove_node(*self.target, self.identifier)
@@ -217,6 +221,7 @@ class Removal(_Watch):
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
                 self._tell(_progress(report, leaving[0]) + _waits_for(report, known) if leaving else "leaving")
             self._tell_reasons(report)
+            self.on_wait()
             time.sleep(POLL_S)
         self._tell("timed out; the removal continues in the background")
         return RemovalResult.LEAVING
@@ -362,12 +367,13 @@ def start_progress(report: Report | None) -> StartProgress:
 class JoinWatch(_Watch):
     """Waits until a new node has joined its cluster. `address` is its meta port; its process was started already.
 
-    `check_runs` raises `NodeEnded` when the process has ended.
+    `check_runs` raises `NodeEnded` when the process has ended. `on_wait` is as in `Removal`.
     """
 
     address: Address
     check_runs: Callable[[], None]
     say: Callable[[str], None]
+    on_wait: Callable[[], None] = lambda: None
 
     def wait(self, timeout_s: float) -> Report:
         """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
@@ -394,6 +400,7 @@ class JoinWatch(_Watch):
                 return report
             self._tell(describe_join(report) or "")
             self._tell_reasons(report)
+            self.on_wait()
             time.sleep(POLL_S)
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 
