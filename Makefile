@@ -22,7 +22,8 @@
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root
-#   make test-platforms              emulated ARM and Atom processors, Wine, and the newest Python; needs qemu-user, wine, micromamba
+#   make test-platforms              emulated ARM and Atom processors, and the client under Wine; needs qemu-user, wine, micromamba
+#   make test-newest                 run and test on the newest Python, the latter with the newest libraries; needs micromamba
 #   make clean
 # .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
 
@@ -55,7 +56,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-platforms test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
+  test-platforms test-newest test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -74,7 +75,8 @@ define CHECK_PYTHON
   exit 1; }
 endef
 
-PIP_INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt
+PINS ?= -c constraints.txt
+PIP_INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check $(PINS)
 # pip names a missing wheel at once, instead of compiling for minutes. PySpark has no wheel, and needs no compiler.
 WHEELS ?= --only-binary :all: --no-binary pyspark
 
@@ -216,6 +218,15 @@ VERSIONS := tests/project/test_dependencies.py
 
 test-versions: $(VENV)/.has-test
 	$(PYTEST) -m long $(VERSIONS)
+
+NEWEST_PYTHON := 3.15
+
+test-newest:
+	place=$$(mktemp -d) && trap 'rm -rf "$$place"' EXIT && chmod a+rx "$$place" && \
+	  micromamba create -y -q -p "$$place/python" -c conda-forge python=$(NEWEST_PYTHON) && \
+	  export PYTHON="$$place/python/bin/python3" && \
+	  .ci/newcomer run && \
+	  PINS= .ci/newcomer test
 
 YEARS := tests/years tests/process/test_full_disk.py tests/process/test_nearly_full_disks.py
 

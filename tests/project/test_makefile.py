@@ -45,6 +45,19 @@ def test_a_missing_python_is_named(make, python):
     assert done.stderr.startswith("Python 3.11 or later is needed")
 
 
+def test_another_system_is_told_in_one_line_that_it_needs_linux(tmp_path):
+    (tmp_path / "uname").write_text("#!/bin/sh\necho Darwin\n")
+    (tmp_path / "uname").chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+
+    done = subprocess.run(
+        ["make", "-n", "run"], cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
+    )
+
+    (line,) = done.stderr.splitlines()
+    assert "needs Linux" in line
+
+
 def test_an_environment_that_the_readmes_first_command_left_without_pip_is_completed(make, tmp_path):
     venv.create(tmp_path / ".venv", with_pip=False, symlinks=True)
     (tmp_path / "ensurepip.py").write_text("raise ModuleNotFoundError")
