@@ -99,7 +99,7 @@ def _read_values(reader: PayloadReader, data_type: DataType, rows: int) -> Value
         return _read_array(reader, np.dtype(np.uint8), rows).astype(np.bool_)
     if data_type is not DataType.TEXT:
         return _read_array(reader, NATIVE[data_type], rows)
-    bounds = np.append(0, _read_array(reader, ENDS, rows))
+    bounds = np.append([0], _read_array(reader, ENDS, rows))
     if (bounds[1:] < bounds[:-1]).any():
         raise MalformedInput(f"{reader.what}: the strings of a column do not follow each other")
     content = reader.take(int(bounds[-1]))

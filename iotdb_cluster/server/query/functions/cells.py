@@ -80,7 +80,7 @@ class CellRuns:
     """
 
     def __init__(self, cells: Cells, times: Times, ends: Positions) -> None:
-        begins = np.append(0, ends[:-1])
+        begins = np.append([0], ends[:-1])
         (filled,) = (ends > begins).nonzero()
         begins, ends = begins[filled], ends[filled]
         low, high = (cells.firsts.searchsorted(times[at], "right") - 1 for at in (begins, ends - 1))

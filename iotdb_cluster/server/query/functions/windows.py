@@ -222,7 +222,7 @@ class Groups:
 
         The parts end at `ends`, and the times of each one ascend. The last row of an empty group precedes its first.
         """
-        borders = np.append(0, ends)
+        borders = np.append([0], ends)
         if self.count == 1 and (not len(times) or self.first <= times.min() <= times.max() <= self.last):
             return Groups(borders[:-1], borders[1:] - 1)
         begins, after = np.zeros((2, len(ends), self.count), np.int64)

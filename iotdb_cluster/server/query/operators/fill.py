@@ -73,7 +73,7 @@ def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[C
     """Interpolate only in the rows from the first to the last value of each device. No gap among them spans two."""
     assert column.valid is not None, "there are gaps"
     (known,) = column.valid.nonzero()
-    borders = known.searchsorted(np.append(0, rows.ends))
+    borders = known.searchsorted(np.append([0], rows.ends))
     has_values = borders[1:] > borders[:-1]
     firsts, lasts = known[borders[:-1][has_values]], known[borders[1:][has_values] - 1]
     inner = ranges(firsts, lasts - firsts + 1)
