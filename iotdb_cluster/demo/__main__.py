@@ -15,6 +15,7 @@ from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.demo.disaster import disaster
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
+from iotdb_cluster.demo.slow_machine import measure_slowness, stretched_timeouts
 from iotdb_cluster.demo.two_sites import two_sites
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.examples import EXAMPLES
@@ -54,8 +55,17 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
     console = Console(highlight=False)
     begun = datetime.now().astimezone()
     directory = (parent / f"demo-{begun:%Y%m%d-%H%M%S}").resolve()
+    slowness = measure_slowness()
+    if slowness > 1:
+        console.print(f"this machine is slow or busy, so the nodes wait {slowness} times as long before an election")
     try:
-        cluster = LocalCluster.open(directory / "cluster", node_count=NODE_COUNT, detached=keep, with_gateways=keep)
+        cluster = LocalCluster.open(
+            directory / "cluster",
+            node_count=NODE_COUNT,
+            settings=stretched_timeouts(slowness),
+            detached=keep,
+            with_gateways=keep,
+        )
     except ClusterError as error:
         console.print(f"[bold red]{error}[/]")
         return 1

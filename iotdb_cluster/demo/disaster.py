@@ -9,6 +9,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_verdict
+from iotdb_cluster.demo.progress import start_nodes
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
@@ -34,7 +35,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
             raise CommandRefused(f"this command ended with exit status {status}")
 
     tell(f"Three nodes get the data of {SITES_OF_EACH_HALF} sites, and are backed up while they run.")
-    cluster.start_on_free_ports()
+    start_nodes(cluster)
     _load(cluster, sites[:SITES_OF_EACH_HALF])
     run("backup", "nightly")
 
@@ -60,7 +61,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
 
     tell("A new cluster takes over.")
     _destroy(cluster, survivor)
-    cluster.start_on_free_ports()
+    start_nodes(cluster)
     run("restore", "rescued")
     comparisons = compare_all(sites, cluster.nodes)
     tell_temperatures(comparisons, plot, console)

@@ -16,7 +16,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, exit_status_of, remove_node, show_shares, wait_for_exit
-from iotdb_cluster.demo.progress import wait_until_ready
+from iotdb_cluster.demo.progress import start_nodes, wait_until_ready
 from iotdb_cluster.demo.stations import SITE_COUNT, load_sites
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.demo.writers import Loader, SteadyWriters, connect
@@ -34,7 +34,7 @@ def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Cons
     sites = load_sites(data, DATABASE)
     line = TimeLine(console)
     with line.step(f"{len(cluster.nodes)} nodes are started"):
-        cluster.start_on_free_ports()
+        start_nodes(cluster)
     early = Loader(sites[:FIRST_SITES], cluster.nodes)
     late = Loader(sites[FIRST_SITES:], cluster.nodes, PAUSE_S)
     writers = SteadyWriters(sites, cluster.nodes)

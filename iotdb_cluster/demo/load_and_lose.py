@@ -10,7 +10,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, call_remove_node, show_shares, wait_for_exit
-from iotdb_cluster.demo.progress import wait_until_ready
+from iotdb_cluster.demo.progress import start_nodes, wait_until_ready
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.time_line import INDENT, TimeLine
@@ -28,7 +28,7 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
     sites = load_sites(data)
     line = TimeLine(console)
     with line.step(f"{NODE_COUNT} nodes are started"):
-        cluster.start_on_free_ports()
+        start_nodes(cluster)
     with line.step(f"a year of weather is loaded for each of {len(sites)} sites"):
         _spread(cluster, sites, line)
         restarted = _load(cluster, Loader(sites, cluster.nodes), line, console)

@@ -9,7 +9,7 @@ from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.status.report import Report
 
-STALL_S = 120.0
+STALL_S = 120
 LOOK_S = 5.0
 """The time between two looks at the progress. They cost the nodes CPU time, too."""
 
@@ -38,7 +38,12 @@ class StallGuard:
             self._seen |= new_facts
             self._progressed_at_s = self._looked_at_s
         elif self._looked_at_s - self._progressed_at_s >= STALL_S:
-            raise CommandRefused(f"no progress for {STALL_S:.0f} s while waiting until {self._awaited}")
+            raise CommandRefused(f"no progress for {STALL_S} s while waiting until {self._awaited}")
+
+
+def start_nodes(cluster: LocalCluster) -> None:
+    """Start all nodes, and wait until they are ready. Raises `ClusterError`."""
+    cluster.start_on_free_ports(inf, on_wait=StallGuard.of_cluster("the nodes have started", cluster).check)
 
 
 def wait_until_ready(cluster: LocalCluster) -> None:

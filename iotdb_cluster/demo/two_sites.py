@@ -15,7 +15,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.link import Link
-from iotdb_cluster.demo.progress import StallGuard
+from iotdb_cluster.demo.progress import STALL_S, StallGuard, start_nodes
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text
@@ -40,13 +40,13 @@ def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -
 
     with ExitStack() as stack:
         tell("A station with three nodes has half a year of data. One sensor was faulty for a day.")
-        cluster.start_on_free_ports()
+        start_nodes(cluster)
         centre = LocalCluster.open(cluster.directory.with_name("centre"), node_count=1)
         stack.callback(centre.stop)
-        centre.start_on_free_ports()
+        start_nodes(centre)
         nodes = [address_text((node.ip, node.client_port)) for node in cluster.nodes]
         edge = stack.enter_context(
-            Session(nodes, timeout_ms=60_000, repeatable=True, time_zone="UTC", dialect="current")
+            Session(nodes, timeout_ms=STALL_S * 1000, repeatable=True, time_zone="UTC", dialect="current")
         )
         _load(edge, sites, slice(half))
         spurious = range(times[0] + 60_000, times[1], 60_000)

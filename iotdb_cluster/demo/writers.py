@@ -9,6 +9,7 @@ from itertools import pairwise
 
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.demo.progress import STALL_S
 from iotdb_cluster.demo.stations import Site
 
 LOADERS = 4
@@ -21,7 +22,7 @@ LONGEST_PAUSE_S = 5.0
 def connect(nodes: Sequence[LocalNode]) -> Session:
     """A session that repeats writes with an unknown outcome. That is safe, because each time has one value."""
     addresses = [(node.ip, node.client_port) for node in nodes]
-    return Session(addresses, timeout_ms=60_000, repeatable=True, time_zone="UTC", dialect="2020")
+    return Session(addresses, timeout_ms=STALL_S * 1000, repeatable=True, time_zone="UTC", dialect="2020")
 
 
 def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:

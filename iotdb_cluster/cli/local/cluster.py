@@ -210,16 +210,22 @@ class LocalCluster:
             if not node.is_running:
                 self.start_node(node)
 
-    def start_on_free_ports(self, *, give_up: Callable[[], bool] = lambda: False) -> None:
+    def start_on_free_ports(
+        self,
+        timeout_s: float = READY_TIMEOUT_S,
+        *,
+        give_up: Callable[[], bool] = lambda: False,
+        on_wait: Callable[[], None] = lambda: None,
+    ) -> None:
         """Start the nodes, and wait until they are ready and listen on all their ports. Raises `StartRefused`.
 
         Another program may take a port between its choice and the start of its node. Then all nodes start again, and
-        that one gets another port. Returns early if `give_up` returns True.
+        that one gets another port. The arguments are those of `wait_until_ready`.
         """
         for attempt in range(1, START_ATTEMPTS + 1):
             self.start()
             try:
-                self.wait_until_ready(give_up=give_up)
+                self.wait_until_ready(timeout_s, give_up=give_up, on_wait=on_wait)
                 self._check_optional_ports()
                 return
             except (StartRefused, NotAuthenticated):  # The latter comes from a node of another cluster at our port.
