@@ -159,8 +159,9 @@ def test_files_without_any_point_that_is_left_want_a_flush(bench_over: Any, plan
     bench.write(tablet("root.sg.d", {"s": (I, list(range(100)))}, list(range(100))))
     bench.flush()
     assert not bench.store.wants_flush(worth_bytes=0)
+    size = sum(len(bench.disk.read(path)) for path in bench.data_paths)
     bench.write(plan)
-    assert [False, True, False] == [bench.store.wants_flush(worth_bytes=each) for each in (None, 900, 1_000)]
+    assert [False, True, False] == [bench.store.wants_flush(worth_bytes=each) for each in (None, size - 1, size)]
     bench.flush()
     assert not bench.store.wants_flush(worth_bytes=0)
 
