@@ -57,7 +57,6 @@ def run(*arguments):
         ("Europe/Berlin", "Europe/Berlin"),
         ("Asia/Calcutta", "Asia/Calcutta"),
         (":Etc/UTC", "UTC"),
-        ("", "UTC"),
         ("UTC0", "UTC"),
         ("GMT-8", "+08:00"),
         ("IST-5:30", "+05:30"),

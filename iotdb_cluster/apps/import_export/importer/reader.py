@@ -235,7 +235,7 @@ def _are_no_dates(numbers: pa.Array) -> Mask:
     years, rest = np.divmod(numbers.fill_null(19700101).to_numpy().astype(np.int64), 10_000)
     months, days = np.divmod(rest, 100)
     month = ((years - 1970) * 12 + months - 1).astype("datetime64[M]")
-    length = ((month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.int64)
+    length = ((month + np.timedelta64(1, "M")).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.int64)
     wrong: Mask = (years < 1) | (years > 9999) | (months < 1) | (months > 12) | (days < 1) | (days > length)
     return wrong
 

@@ -77,7 +77,7 @@ def _dates(stored: pa.Array) -> pa.Array:
     """Convert numbers such as 20240305."""
     numbers = stored.fill_null(1970_01_01).to_numpy().astype(np.int64)
     months = (numbers // 10_000 - 1970) * 12 + numbers // 100 % 100 - 1
-    days = months.astype("datetime64[M]").astype("datetime64[D]") + (numbers % 100 - 1)
+    days = months.astype("datetime64[M]").astype("datetime64[D]") + (numbers % 100 - 1).astype("timedelta64[D]")
     return pa.array(days, pa.date32(), mask=stored.is_null().to_numpy(zero_copy_only=False))
 
 

@@ -14,9 +14,12 @@ from iotdb_cluster.apps.standard_sql.engine.templates import function_name
 
 _TRANSLATED_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
-    | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex"}
+    | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex", "age"}
 )
-"""These are pure, too. DuckDB lacks them, or they are so usual that they should not wait for its list."""
+"""These are pure, too. DuckDB lacks them, or they are so usual that they should not wait for its list.
+
+DuckDB 2.0.1 counts `age` as changing for its form with one argument, which `with_fixed_now` replaces.
+"""
 
 _FUNCTIONS_OF_DUCKDB = (
     "SELECT DISTINCT function_name, len(parameters), function_type, stability FROM duckdb_functions()"

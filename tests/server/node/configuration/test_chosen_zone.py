@@ -1,9 +1,10 @@
 """REST follows a `time_zone` that a user has chosen, and none that a program has written."""
 
+from datetime import datetime
+
 import pytest
 
 from iotdb_cluster.cli.local.new_configuration import new_cluster_settings
-from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
@@ -46,7 +47,7 @@ def test_a_variable_is_always_a_choice(tmp_path):
     assert "Europe/Berlin" == loaded(tmp_path, OF_INIT, IOTDB_TIME_ZONE="Europe/Berlin").chosen_zone
 
 
-@pytest.mark.parametrize(("zone", "count"), [(local_time_zone(), 0), ("+03:07", 1)])
+@pytest.mark.parametrize(("zone", "count"), [(datetime.now().astimezone().isoformat()[-6:], 0), ("+03:07", 1)])
 def test_a_default_that_differs_from_the_machine_gets_a_notice(tmp_path, zone, count):
     notices = loaded(tmp_path, as_yaml({"time_zone": zone}, has_default_zone=True)).notices
     assert count == sum("set http_time_zone" in notice for notice in notices)

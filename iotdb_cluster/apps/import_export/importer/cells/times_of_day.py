@@ -43,7 +43,7 @@ class DayCounter:
         days = np.zeros(len(clocks), np.int64)
         for row in np.flatnonzero(is_time).tolist():
             days[row] = self._day_of(clocks_ms[row], devices[row])
-        dates = pa.array(self._first_day + days).cast(pa.string())
+        dates = pa.array(self._first_day + days.astype("timedelta64[D]")).cast(pa.string())
         return pc.if_else(is_time, pc.binary_join_element_wise(dates, clocks, " "), "")
 
     def _day_of(self, clock_ms: int, device: Hashable) -> int:
