@@ -44,7 +44,8 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ["IOTDB_PASSWORD_HASH_ROUNDS"] = "1"
     # Sessions are in the time zone of the machine, and tests expect the same answers on all machines.
     os.environ["TZ"] = "UTC"
-    time.tzset()
+    if hasattr(time, "tzset"):  # conda-forge's Python for ARM lacks it.
+        time.tzset()
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -36,6 +36,8 @@ def address(tmp_path_factory):
 @pytest.fixture
 def set_tz():
     """Sets the zone of the C library, on a machine whose settings claim the given names."""
+    if not hasattr(time, "tzset"):
+        pytest.skip("this Python was built without time.tzset")
     with pytest.MonkeyPatch.context() as patch:
 
         def set_tz(value, claimed=("Etc/UTC",)):
