@@ -51,6 +51,22 @@ TURN_US = 20
 
 DRAIN_POLL_MS = 5
 
+SMALL_STORE = StoreSettings(
+    statistics_rows=2,
+    scaled_rows=2,
+    hour_points=1,
+    hours_per_day=86_400_000 // 8,
+    kind_cells=2,
+    partition_cells=12,
+    page_files=2,
+    start_files=3,
+    stretch_files=2,
+    summary_files=2,
+    summary_hour_points=1,
+    partitions_per_day=86_400_000 // 32,
+)
+"""Clients write a few points at about 100 times."""
+
 
 @dataclass(slots=True)
 class NodeClock:
@@ -107,6 +123,7 @@ class Hardware:
     fault: Callable[[str], None]
     find: Callable[[str], "SimNode | None"]
     nodes: list["SimNode"] = field(default_factory=list)
+    store_settings: StoreSettings = SMALL_STORE
 
 
 class WatchedRuntime(Runtime):
@@ -179,21 +196,9 @@ class Process:
             hasher=Hasher(OLD_COST, lambda count: bytes(owner.draws.randint(0, 255) for _ in range(count))),
             submit=Background(owner).submit,
             removed=owner.was_removed,
-            store_settings=StoreSettings(
+            store_settings=replace(
+                hardware.store_settings,
                 memtable_limit_bytes=hardware.knobs.memtable_limit_bytes * hardware.knobs.groups,
-                # Clients write a few points at about 100 times.
-                statistics_rows=2,
-                scaled_rows=2,
-                hour_points=1,
-                hours_per_day=86_400_000 // 8,
-                kind_cells=2,
-                partition_cells=12,
-                page_files=2,
-                start_files=3,
-                stretch_files=2,
-                summary_files=2,
-                summary_hour_points=1,
-                partitions_per_day=86_400_000 // 32,
             ),
             moves=owner.moves,
         )

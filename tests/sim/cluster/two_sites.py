@@ -22,6 +22,7 @@ from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.query_scene import QueryScene
+from tests.sim.cluster.real_clients import SimulatedClient
 
 SOURCE, TARGET = "root.plant", "root.ulm"
 INTERVAL_MS = 2_000
@@ -220,21 +221,18 @@ class TwoSites:
             yield
 
 
-class _Client:
-    """Takes the place of a `ThriftClient`."""
+class _Client(SimulatedClient):
+    """Its calls to the centre pass the link, with its delay and its faults."""
 
     def __init__(self, sites, address, service, **_):
         self._sites, self._is_centre = sites, address[0].startswith("centre")
         self._site = sites.centre if self._is_centre else sites.edge
         host = self._site.nodes[int(address[0][-1])].host
-        self._connection = self._site.clients[0].caller.connect(host, CLIENT_PORT, service)
-
-    def allow_progress_until(self, latest_s):
-        pass
+        super().__init__(self._site, (host, CLIENT_PORT), service)
 
     def close(self):
         if not self._sites.delayed:
-            self._connection.close()
+            super().close()
 
     def call(self, method, arguments, timeout_ms):
         sites = self._sites
@@ -244,10 +242,10 @@ class _Client:
             raise Unreachable("no route")
         fate = sites.fate(method) if self._is_centre else None
         if fate == "delays" and method in _WRITES:
-            sites.delayed.append(partial(self._exchange, method, arguments, timeout_ms))
+            sites.delayed.append(partial(self.exchange, method, arguments, timeout_ms))
         if fate in ("request", "delays"):
             raise OutcomeUnknown("the link has failed")
-        answer = self._exchange(method, arguments, timeout_ms)
+        answer = self.exchange(method, arguments, timeout_ms)
         if isinstance(answer, Exception) and not isinstance(answer, RemoteError):
             raise answer
         if self._is_centre:
@@ -258,9 +256,3 @@ class _Client:
         if isinstance(answer, Exception):
             raise answer
         return answer
-
-    def _exchange(self, method, arguments, timeout_ms):
-        answers = []
-        self._connection.call(method, tuple(arguments), max(1, timeout_ms), answers.append)
-        self._site.until(lambda: bool(answers), timeout_ms + 1_000)
-        return answers[0]
