@@ -17,6 +17,7 @@
 #   make test-linearizability        Porcupine judges clients' histories under faults; needs Go and nftables
 #   make test-years                  five compressed years, and full disks, on small file systems; needs root
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
+#   make stories [FIRST=n] [MINUTES=n] [SEED=n]   random stories in which no background work may change an answer; SEED shrinks one
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
 #   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite the figures in docs/
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
@@ -54,7 +55,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs random-sql \
+.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs stories random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
   test-platforms test-newest test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
@@ -210,6 +211,9 @@ sim: $(VENV)/.has-test
 
 sim-bugs: $(VENV)/.has-test
 	$(BIN)/python -m tests.sim --bugs
+
+stories: $(VENV)/.has-test
+	$(BIN)/python -m tests.sim.stories $(if $(SEED),--seed $(SEED),--first $(FIRST)) $(if $(MINUTES),--minutes $(MINUTES))
 
 random-sql: $(VENV)/.has-test
 	$(BIN)/python -m tests.random_sql --first $(FIRST) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(SEED),--seed $(SEED))

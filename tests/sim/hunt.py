@@ -18,6 +18,7 @@ from tests.sim.bugs.cluster.read_bugs import BUGS as READ_BUGS
 from tests.sim.bugs.cluster.slow_disk_bugs import BUGS as SLOW_DISK_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
+from tests.sim.bugs.cluster.story_bugs import BUGS as STORY_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.crowd import fault_of_crowds
@@ -30,6 +31,7 @@ from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import run_seed
 from tests.sim.group.run import GroupRun
+from tests.sim.stories.run import fault_of_story
 
 OUTDATED = ("has no attribute", "unexpected keyword argument", "positional argument", "is not defined")
 """What Python says if a mistake itself fails, because the code that it replaces has changed since."""
@@ -100,6 +102,8 @@ def progress_fault(seed: int) -> str | None:
 
 def all_hunts() -> Iterator[partial[Hunt]]:
     """The search for each mistake, those that take longest first."""
+    for bug in STORY_BUGS:
+        yield partial(hunt, bug, fault_of_story)
     for bug in sorted(CLUSTER_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, cluster_fault)
     for bug in PROGRESS_BUGS:
