@@ -96,10 +96,12 @@ $(BIN)/python -c 'import sys; sys.version_info < (3, 15) or __import__("thriftpy
   $(PIP_INSTALL) thriftpy2; }
 endef
 
+# With --quiet, pip would not name a pinned library that has no wheel.
 define INSTALL
 @echo "Installing the project and its extra '$(1)' into $(VENV) ..."
 @$(BUILD_THRIFTPY2)
-@$(PIP_INSTALL) $(WHEELS) -e '.[$(1)]' || { \
+@output=$$($(filter-out --quiet,$(PIP_INSTALL)) $(WHEELS) -e '.[$(1)]') || { \
+  echo "$$output" >&2; \
   echo "If pip names a library above, it may have no wheel for this Python and machine: see docs/platforms.md." >&2; \
   echo "To compile it, add WHEELS= to this command." >&2; \
   exit 1; }
