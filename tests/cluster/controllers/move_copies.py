@@ -35,7 +35,7 @@ class MoveSourceNode(Source):
             store=bench.store,
             context=SimpleNamespace(me=self.node),
             slots=SimpleNamespace(states=fenced, in_slots=lambda slots: {"root.sg": buckets}),
-            flushing=AsyncMock(),
+            flushing=AsyncMock(move_refusal=lambda: None),
             moves=Mock(offer=lambda move, snapshot, history: self._offer(member, snapshot, history)),
         )
         self.offers = FileOffers(member, self.sender)

@@ -32,6 +32,7 @@ class Leader:
             slots=SimpleNamespace(states=states),
             installs=SimpleNamespace(has_move=lambda move: self.is_install_logged),
             moves=SimpleNamespace(awaits_followers=False),
+            flushing=SimpleNamespace(move_refusal=lambda: None),
         )
         self._done = []
         context = SimpleNamespace(
