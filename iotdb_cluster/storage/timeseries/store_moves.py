@@ -30,7 +30,8 @@ from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, 
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
-from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.usable import check_footer
 from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import runs_in
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
@@ -168,7 +169,7 @@ class StoreMoves:
         """Raise `Corruption` if a staged file is missing or damaged."""
         staged = replace(file, name=staged_name(move, file), facts=None)
         verify_file(self._disk, f"{self._directory}/{staged.directory_path}", staged)
-        index = load_index(self._disk, self._directory, staged)
+        index = check_footer(self._disk, self._directory, staged)
         self._facts.setdefault(move, {})[file.database, file.digest] = surveyed(staged, index).facts
 
     def _current(self, move: int, content: MoveContent) -> MoveContent:

@@ -11,7 +11,8 @@ from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catal
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, load_index, verify_footer
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_footer
+from iotdb_cluster.storage.timeseries.parquet.usable import check_footer
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import load_schema, whole_schema, write_schema
@@ -121,7 +122,7 @@ class InstallJob(Job):
         self._next_file += 1
         disk.rename(self._task.staged[file.directory_path], f"{directory}/{here.directory_path}")
         try:
-            index = load_index(disk, directory, here)
+            index = check_footer(disk, directory, here)
         except Corruption as error:
             raise MalformedInput(f"a file of the snapshot is not a data file: {error}") from error
         self._latest.append((here, index))
