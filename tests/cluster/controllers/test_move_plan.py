@@ -269,13 +269,19 @@ def staged_path(move, number):
     return move.target.store.staging(MOVE).path_of(file)
 
 
-def test_a_damaged_staged_file_is_not_kept(move):
+@pytest.fixture
+def unknown_checksums(monkeypatch):
+    """As for files of an earlier release. A comparison reads a staged file only if it came without its checksum."""
+    monkeypatch.setattr(PeriodChecksums, "remember_proved", lambda *_: None)
+
+
+def test_a_damaged_staged_file_is_not_kept(unknown_checksums, move):
     move.target.disk.files[staged_path(move, 3)][20] ^= 1
     assert size_of(move.second, 2) == move.finish(move.second)
     assert read_all(move.first.store, f"{DEVICES[0]}.s") == read_all(move.target.store, f"{DEVICES[0]}.s")
 
 
-def test_a_file_that_a_comparison_finds_damaged_is_not_sealed_though_the_source_has_it_too(move):
+def test_a_file_that_a_comparison_finds_damaged_is_not_sealed_though_the_source_has_it_too(unknown_checksums, move):
     move.target.disk.files[staged_path(move, 2)][20] ^= 1
     move.write(LATE_POINT)
     history = move.first.store.history
