@@ -10,11 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Windows
 from iotdb_cluster.server.query.predicates import AllOf, AnyOf, value_test
 from iotdb_cluster.server.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.storage.timeseries.jobs import proof
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -212,9 +214,12 @@ def test_the_plants_reach_every_kind_of_compaction():
 
 
 @pytest.mark.parametrize("name", ["merge_skips_a_version", "split_file_gets_a_new_version"])
-def test_a_broken_rule_of_versions_is_found(name):
+@pytest.mark.parametrize("error", [JobFailed, AssertionError], ids=["by the proof", "by the model"])
+def test_a_broken_rule_of_versions_is_found(name, error, monkeypatch):
+    if error is AssertionError:
+        monkeypatch.setattr(proof, "_passed_files", lambda *_: [])
     (bug,) = [each for each in BUGS if each.name == name]
-    with bug.planted(), pytest.raises(AssertionError, match="root.a"):
+    with bug.planted(), pytest.raises(error, match="root.a"):
         for seed in range(20):
             played(seed)
 
