@@ -79,7 +79,7 @@ endef
 PINS ?= -c constraints.txt
 PIP_INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check $(PINS)
 # pip names a missing wheel at once, instead of compiling for minutes. PySpark has no wheel, and needs no compiler.
-WHEELS ?= --only-binary :all: --no-binary pyspark
+WHEELS ?= --only-binary :all: $(if $(filter analysts,$(1)),--no-binary pyspark)
 
 # thriftpy2 has no wheel for Python 3.15. A machine without a C compiler gets that of Zig, for this step only.
 define BUILD_THRIFTPY2
