@@ -3,7 +3,17 @@
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9
+from iotdb_cluster.types.formats import (
+    FORMAT_2,
+    FORMAT_3,
+    FORMAT_4,
+    FORMAT_5,
+    FORMAT_6,
+    FORMAT_7,
+    FORMAT_8,
+    FORMAT_9,
+    FORMAT_10,
+)
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 
@@ -64,6 +74,7 @@ class EntryKind(IntEnum):
     PLAN_7 = 71
     PLAN_8 = 72
     PLAN_9 = 73
+    PLAN_10 = 74
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -75,6 +86,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_7: FORMAT_7,
     EntryKind.PLAN_8: FORMAT_8,
     EntryKind.PLAN_9: FORMAT_9,
+    EntryKind.PLAN_10: FORMAT_10,
 }
 """The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
 

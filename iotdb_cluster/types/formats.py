@@ -21,8 +21,9 @@ FORMAT_6 = 6
 FORMAT_7 = 7
 FORMAT_8 = 8
 FORMAT_9 = 9
+FORMAT_10 = 10
 
-NEWEST_FORMAT = FORMAT_9
+NEWEST_FORMAT = FORMAT_10
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -32,6 +33,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_7: "0.6.0",
     FORMAT_8: "0.7.0",
     FORMAT_9: "0.8.0",
+    FORMAT_10: "0.9.0",
 }
 """The first release that reads each format."""
 
