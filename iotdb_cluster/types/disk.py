@@ -1,4 +1,4 @@
-"""The interface of a disk, and when it is low on space. The simulator has its own implementation."""
+"""The interface of a disk. The simulator has its own implementation."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -7,11 +7,6 @@ from typing import BinaryIO, Protocol
 
 Bytes = bytes | bytearray | memoryview
 """Data to write. A disk keeps no reference to it."""
-
-
-def low_disk_bytes(reserve_bytes: int) -> int:
-    """With less free space, a disk is low: it still takes writes, but will soon reach its reserve."""
-    return 2 * reserve_bytes
 
 
 class Wait(StrEnum):

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import DiskNearlyFull, MalformedInput, MemoryNotFlushe
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, LogIndex, NodeId
@@ -51,14 +51,12 @@ def copy_floor_bytes(context: Context) -> int:
     On a low disk, expiry stops waiting for continuous queries and pipes, and they lose points. Work that can wait must
     never be the cause of that. Once the disk is low for other reasons, there is no wait left to protect.
     """
-    reserve_bytes = context.settings.disk_reserve_mb * MIB
-    if _protects_expiry_wait(context):
-        return low_disk_bytes(reserve_bytes) + reserve_bytes // 2
-    return reserve_bytes // 2
+    floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
+    return floors.expiry_wait_bytes if _protects_expiry_wait(context) else floors.way_out_bytes
 
 
 def _protects_expiry_wait(context: Context) -> bool:
-    low_bytes = low_disk_bytes(context.settings.disk_reserve_mb * MIB)
+    low_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).low_bytes
     return context.may_expiry_wait and context.disk.free_bytes() >= low_bytes
 
 
@@ -84,7 +82,7 @@ class DiskRoom:
         self._is_flush_stuck = is_flush_stuck
         self._context = context
         self._group = group
-        self._reserve_bytes = context.settings.disk_reserve_mb * MIB
+        self._floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
         self._free_bytes = 0
         self._checked_at_ms: int | None = None
         self._reported_to: NodeId | None = None
@@ -101,8 +99,8 @@ class DiskRoom:
     def refusal(self, raft: Raft) -> DiskNearlyFull | None:
         """The error for new writes on this leader, or None. Deletes are always allowed. For any thread."""
         free_bytes = self.free_bytes()
-        if free_bytes < self._reserve_bytes:
-            reserve_mb = self._reserve_bytes // MIB
+        if free_bytes < self._floors.reserve_bytes:
+            reserve_mb = self._floors.reserve_bytes // MIB
             return DiskNearlyFull(f"{free_bytes // MIB} MB are free, disk_reserve_mb is {reserve_mb}: make room")
         if self._is_flush_stuck():
             return self._not_flushed()
@@ -196,7 +194,7 @@ class DiskRoom:
         that will carry these deletions out.
         """
         free_bytes = self.measure()
-        floor_bytes = self._floor_bytes or max(MIB, min(free_bytes, self._reserve_bytes // 2) // 2)
+        floor_bytes = self._floor_bytes or max(MIB, min(free_bytes, self._floors.way_out_bytes) // 2)
         self._floor_bytes = floor_bytes
         return max(0, free_bytes - floor_bytes)
 
@@ -214,7 +212,7 @@ class DiskRoom:
     def reclaim(self) -> Reclaim | None:
         """Which files to write again for the space of their deleted points. None unless the disk is low."""
         free_bytes = self.free_bytes()
-        if free_bytes >= low_disk_bytes(self._reserve_bytes):
+        if free_bytes >= self._floors.low_bytes:
             return None
         if self.is_short:
             return Reclaim(_FULL_RECLAIM_SHARE, free_bytes * 3 // 4)
@@ -223,11 +221,11 @@ class DiskRoom:
 
     @property
     def is_short(self) -> bool:
-        return self.free_bytes() < self._reserve_bytes
+        return self.free_bytes() < self._floors.reserve_bytes
 
     def spare_bytes(self) -> int:
         """The bytes that may be written until half of the reserve is left; negative if there is less."""
-        return self.free_bytes() - self._reserve_bytes // 2
+        return self.free_bytes() - self._floors.way_out_bytes
 
     def copy_room_bytes(self) -> int:
         """The bytes that a copy or a compaction may write now."""
@@ -235,11 +233,11 @@ class DiskRoom:
 
     def archive_room_bytes(self) -> int:
         """The free space that an archive of the log may count on. It ends long before the disk is low."""
-        return self.free_bytes() - 2 * low_disk_bytes(self._reserve_bytes)
+        return self.free_bytes() - self._floors.ample_bytes
 
     def has_no_spare_now(self) -> bool:
         """True if a running job must stop. Other writes may have taken its room, or a quota may have refused it."""
-        return self.measure() < self._reserve_bytes // 2
+        return self.measure() < self._floors.way_out_bytes
 
     def report_to(self, leader: NodeId | None, now_ms: int) -> None:
         """Report to the leader from time to time while less than the reserve is free."""
@@ -266,7 +264,7 @@ class DiskRoom:
         """The free space on this disk now."""
         self._free_bytes = self._context.disk.free_bytes()
         self._checked_at_ms = self._context.clock.now_ms()
-        if self._free_bytes >= self._reserve_bytes:
+        if self._free_bytes >= self._floors.reserve_bytes:
             self._floor_bytes = None
         return self._free_bytes
 

@@ -8,7 +8,7 @@ import structlog
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 
 log = structlog.get_logger()
@@ -26,7 +26,7 @@ PROBE_SHARE = 20
 
 def probe_bytes(reserve_mb: int) -> int:
     """A disk that grants so much is neither full nor low."""
-    return low_disk_bytes(reserve_mb * MIB) + STEP_BYTES
+    return DiskFloors.of_mb(reserve_mb).low_bytes + STEP_BYTES
 
 
 class BallastKeeper:
@@ -34,7 +34,7 @@ class BallastKeeper:
         self._context = context
         self._groups = groups
         self._ballast = ballast
-        self._most_bytes = context.settings.disk_reserve_mb * MIB // 2
+        self._most_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).way_out_bytes
         """Writes and copies stop before they reach this half of the reserve."""
         self._check_at_ms = 0
         self._may_resize = True

@@ -10,8 +10,8 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.server.query.scan.summary_upkeep import unprepared_files, write_next_summary
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.helpers.sizes import MIB
 
 IDLE_MS = 10_000
 
@@ -67,5 +67,5 @@ class SummaryKeeper:
     def _has_room_for(self, size: int) -> bool:
         """A summary only saves time. So it takes nothing of the reserve, and leaves at least what a copy leaves."""
         context = self._context
-        floor_bytes = max(context.settings.disk_reserve_mb * MIB, copy_floor_bytes(context))
+        floor_bytes = max(DiskFloors.of_mb(context.settings.disk_reserve_mb).reserve_bytes, copy_floor_bytes(context))
         return context.disk.free_bytes() - size >= floor_bytes

@@ -8,7 +8,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
 from iotdb_cluster.storage.partition.removal_room import bytes_needed
 from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, address_text
@@ -44,13 +44,13 @@ def _missing_mb(
     has_links = supports(state.format, Feature.OWN_INSTALLS)
     needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=has_links)
     spare = reachability.spare_bytes(needed, context.clock.now_ms())
-    reserve_bytes = context.settings.disk_reserve_mb * MIB
+    floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
     missing = {}
     for node in roster.nodes:
         needed_bytes = needed.get(node.identifier, 0)
         if needed_bytes < MIB or node.identifier not in spare:
             continue
-        usable_bytes = spare[node.identifier] + low_disk_bytes(reserve_bytes) - reserve_bytes
+        usable_bytes = spare[node.identifier] + floors.low_bytes - floors.reserve_bytes
         if CERTAIN_SHARE * needed_bytes > usable_bytes:
             missing[node] = ceil((needed_bytes - usable_bytes) / MIB)
     return missing

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, Fa
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 
 log = structlog.get_logger()
@@ -118,7 +118,7 @@ class Watchdog:
     def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
         # Each connection has a limit for its files, but together they could take the room that writes need.
-        is_disk_low = self._free_bytes(self.settings) < low_disk_bytes(self.settings.disk_reserve_mb * MIB)
+        is_disk_low = self._free_bytes(self.settings) < DiskFloors.of_mb(self.settings.disk_reserve_mb).low_bytes
         for guard in guards:
             if is_over_limit:
                 text = (

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from math import ceil
 
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import Report, group_name
 
@@ -13,7 +14,9 @@ def lacks_room(report: Report, group: GroupSurvey) -> bool:
     if group.header is None:
         return False
     snapshot = report.snapshot_of(group.header)
-    return 2 * report.disk_free_bytes < report.disk_reserve_bytes if snapshot is None else snapshot.lacks_room
+    if snapshot is not None:
+        return snapshot.lacks_room
+    return report.disk_free_bytes < DiskFloors.of(report.disk_reserve_bytes).way_out_bytes
 
 
 def missing_bytes(report: Report, left_bytes: int) -> int:

@@ -5,7 +5,8 @@ from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.disk import Wait, WaitingSpace, low_disk_bytes
+from iotdb_cluster.types.disk import Wait, WaitingSpace
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import Report
 
@@ -25,7 +26,7 @@ def full(survey: Survey) -> Iterator[Finding]:
 
 def low(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
-        if not report.is_disk_full and report.disk_free_bytes < low_disk_bytes(report.disk_reserve_bytes):
+        if not report.is_disk_full and report.disk_free_bytes < DiskFloors.of(report.disk_reserve_bytes).low_bytes:
             yield about_node(
                 report.node, f"will soon take no writes, because its disk is filling up: {_room(report, survey)}"
             )

@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
@@ -174,7 +174,7 @@ class Reachability:
         return links
 
     def _spare_mb(self) -> int:
-        low_bytes = low_disk_bytes(self._context.settings.disk_reserve_mb * MIB)
+        low_bytes = DiskFloors.of_mb(self._context.settings.disk_reserve_mb).low_bytes
         return (self._context.disk.free_bytes() - low_bytes) // MIB
 
     def _recent_links(self, peers: Iterable[NodeId], now_ms: int) -> dict[NodeId, Links]:

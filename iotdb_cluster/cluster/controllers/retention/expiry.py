@@ -25,10 +25,9 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
@@ -99,7 +98,7 @@ def may_expiry_wait(state: MetaState) -> bool:
 
 def is_disk_low(context: Context) -> bool:
     """True if this node has so little free space that expiry must not wait."""
-    return context.disk.free_bytes() < low_disk_bytes(context.settings.disk_reserve_mb * MIB)
+    return context.disk.free_bytes() < DiskFloors.of_mb(context.settings.disk_reserve_mb).low_bytes
 
 
 class ExpiryController:
