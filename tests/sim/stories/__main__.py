@@ -2,9 +2,11 @@
 
 import argparse
 import gc
+import json
 import sys
 import time
 from itertools import count
+from pathlib import Path
 
 from tests.sim.stories.meetings import report
 from tests.sim.stories.run import play
@@ -12,7 +14,7 @@ from tests.sim.stories.shrinking import Shrinker
 from tests.sim.stories.story import KINDS, Story
 
 
-def search(seeds, minutes):
+def search(seeds, minutes, met_path):
     """Return the number of failed seeds."""
     triples = set()
     played = failed = 0
@@ -25,9 +27,19 @@ def search(seeds, minutes):
             print(f"FAILED: make stories SEED={seed}\n{outcome.failure.message}", flush=True)
         if time.process_time() >= 60 * minutes:
             break
+    if met_path is not None:
+        triples = _added_to(met_path, triples)
     print(*report(triples, KINDS), sep="\n")
     print(f"{played} stories, {failed} failed, {time.process_time():.0f} s of CPU time. Go on with --first {seed + 1}")
     return failed
+
+
+def _added_to(path, triples):
+    """Add triples to those of earlier searches, and return them all."""
+    if path.exists():
+        triples = triples | set(map(tuple, json.loads(path.read_text())))
+    path.write_text(json.dumps(sorted(triples)))
+    return triples
 
 
 def replay(seed, *, is_traced):
@@ -50,6 +62,7 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.sim.stories", description=__doc__)
     parser.add_argument("--first", type=int, default=1_000, help="the first seed of a search")
     parser.add_argument("--minutes", type=float, default=10, help="the CPU time of a search")
+    parser.add_argument("--met", type=Path, help="a file that adds up the met triples of several searches")
     parser.add_argument("--seed", type=int, help="play one seed, and shrink its story if it fails")
     parser.add_argument("--trace", action="store_true", help="with --seed: show all events instead of shrinking")
     arguments = parser.parse_args()
@@ -57,7 +70,7 @@ def main():
     gc.freeze()
     if arguments.seed is not None:
         return replay(arguments.seed, is_traced=arguments.trace)
-    return search(count(arguments.first), arguments.minutes) > 0
+    return search(count(arguments.first), arguments.minutes, arguments.met) > 0
 
 
 if __name__ == "__main__":

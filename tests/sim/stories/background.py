@@ -70,6 +70,7 @@ class MergeAll(Step):
     """A sweep merges each partition, whether or not that is worth the work."""
 
     def play(self, run):
+        run.cluster.make_room()
         Flush().play(run)
         for member in run.cluster.replicas():
             for database in member.store._state.databases.values():
@@ -91,14 +92,18 @@ class Summarize(Step):
 
 
 class LowDisk(_NodeStep):
-    """Another program leaves less than the reserve for a while. The node then frees the room of deleted points."""
+    """Another program leaves less than the reserve for a while, and little more afterwards.
+
+    The node frees the room of deleted points early, until a step needs room for copies or merges.
+    """
 
     def play(self, run):
         node = run.cluster.node(self.node)
         Flush(self.node).play(run)
-        node.disk.capacity_bytes = node.disk.used_bytes + node.settings.disk_reserve_mb * MIB * 9 // 10
+        reserve_bytes = node.settings.disk_reserve_mb * MIB
+        node.disk.capacity_bytes = node.disk.used_bytes + reserve_bytes * 9 // 10
         run.cluster.finish_folds()
-        node.empty_disk()
+        node.disk.capacity_bytes += reserve_bytes
         # Writes are refused until the last report of the full disk is outdated.
         run.cluster.run_ms(REPORT_VALID_MS + 2 * CHECK_INTERVAL_MS)
 
@@ -154,6 +159,10 @@ class ColdStart(Step):
 class TurnOff(_NodeStep):
     """A node stays off until a later step needs it. It then returns by the log or by a copy."""
 
+    @classmethod
+    def suits(cls, setup):
+        return setup.replicas >= 3
+
     def play(self, run):
         needed(run.cluster.replica_count >= 3)
         run.cluster.heal()
@@ -178,6 +187,10 @@ class DamageFile(Step):
     @classmethod
     def draw(cls, dice):
         return cls(dice.node(), dice.chance(0.5))
+
+    @classmethod
+    def suits(cls, setup):
+        return setup.replicas >= 2
 
     def play(self, run):
         cluster = run.cluster
@@ -262,7 +275,9 @@ class Spread(_Move):
         return dice.database(), dice.randint(1, 3)
 
     def play(self, run):
-        needed(self.database in run.model.databases and len(run.cluster.staying) > 1)
+        needed(self.database in run.model.databases)
+        if len(run.cluster.staying) == 1:
+            AddNode().play(run)
         run.cluster.heal()
         run.cluster.execute(f"ALTER DATABASE {self.database} WITH DATA_REGION_GROUP_NUM={self.groups}")
         self._let_it_move(run.cluster)

@@ -19,7 +19,9 @@ class Delete(Step):
 
     @classmethod
     def draw(cls, dice):
-        return cls(dice.path(), None if dice.chance(0.1) else dice.ticks())
+        step = cls(dice.path(), None if dice.chance(0.1) else dice.ticks())
+        dice.note_removal(step.path, step.ticks)
+        return step
 
     def play(self, run):
         for series in needed(run.model.below(self.path)):
@@ -35,7 +37,9 @@ class DeleteSeries(Step):
 
     @classmethod
     def draw(cls, dice):
-        return cls(dice.path())
+        step = cls(dice.path())
+        dice.note_removal(step.path)
+        return step
 
     def play(self, run):
         deleted = needed(run.model.below(self.path))
@@ -55,6 +59,11 @@ class _DatabaseStep(Step):
 
 
 class Drop(_DatabaseStep):
+    @classmethod
+    def draw(cls, dice):
+        dice.note_removal(dice.database())
+        return super().draw(dice)
+
     def play(self, run):
         needed(self.database in run.model.databases)
         _await_results(run)

@@ -93,6 +93,10 @@ class Cluster(MovingScene):
         node.crash(power_loss=power_loss)
         node.clean_stops.add(node.incarnation - 1)
 
+    def make_room(self):
+        for node in self.nodes:
+            node.empty_disk()
+
     def close(self):
         """End the coroutines of the nodes now. The garbage collector would do that during another story."""
         for node in self.nodes:
@@ -124,6 +128,8 @@ class Cluster(MovingScene):
 
     def heal(self):
         """Start the nodes that are off, and wait for the end of all elections, copies and moves."""
+        if len(self.nodes) > 1:
+            self.make_room()
         for node in self.staying:
             node.start()
         self.balanced()

@@ -3,11 +3,14 @@
 from random import Random
 from typing import NamedTuple
 
+from tests.random_sql.database import is_at_or_below
 from tests.sim.stories.model import TICKS, TICKS_PER_HOUR, database_of
 from tests.sim.stories.values import TYPES
 
 _FIRST_TICKS = 12
 """Points are late only once the history has so many ticks."""
+
+_FAVOURITES = 3
 
 
 class Spot(NamedTuple):
@@ -44,11 +47,13 @@ class Dice(Random):
         """Turn a random share of the kinds off, and make some others frequent.
 
         Some steps undo what others prepare: a flush empties the memory, and a merge applies the deletions. With all
-        kinds in each story, such states would never last.
+        kinds in each story, such states would never last. The favourites are as frequent as the commonest kind,
+        whatever their own weights, or three rare kinds would never meet.
         """
         share = self.uniform(0.3, 0.9)
-        chosen = {kind: weight * self.choice((1, 1, 3)) for kind, weight in weights.items() if self.chance(share)}
-        return chosen or weights
+        chosen = {kind: weight for kind, weight in weights.items() if self.chance(share)}
+        favourites = self.sample(list(weights), _FAVOURITES)
+        return chosen | dict.fromkeys(favourites, max(weights.values()))
 
     def weighted(self, weights):
         return self.choices(list(weights), list(weights.values()))[0]
@@ -61,9 +66,21 @@ class Dice(Random):
 
     # -- around the focus
 
-    def move_focus(self):
-        if self._written and self.chance(0.5):
+    def move_focus(self, *, needs_point):
+        """A change needs a point that still exists. A write may also go to where one was removed."""
+        must_move = needs_point and self.focus not in self._written
+        if self._written and (must_move or self.chance(0.5)):
             self.focus = self.choice(self._written)
+
+    def note_removal(self, path, ticks=None):
+        first, last = ticks or (0, TICKS)
+        self._written = [
+            spot for spot in self._written if not (is_at_or_below(spot.series, path) and first <= spot.tick <= last)
+        ]
+
+    def note_rename(self, old, new):
+        if not any(is_at_or_below(spot.series, new) for spot in self._written):
+            self._written = [Spot(spot.series.replace(f"{old}.", f"{new}."), spot.tick) for spot in self._written]
 
     def database(self):
         return database_of(self.focus.series)

@@ -65,33 +65,33 @@ class Meetings:
                 stack.enter_context(patch.object(owner, name, _observed(getattr(owner, name), observer)))
             yield
 
-    def _note_files(self, kind, files):
+    def note_files(self, kind, files):
         for file in files:
             self.note(kind, file.database, range(hour_of(file.min_time), hour_of(file.max_time) + 1))
 
     def _flushed(self, result, store, task, owners):
-        self._note_files("flush", [file for file in task.catalog.files if file.version == task.version])
+        self.note_files("flush", [file for file in task.catalog.files if file.version == task.version])
 
     def _compacted(self, result, store, task, owner):
         if task.catalog is not None:
-            self._note_files(_kind_of(task.choice), task.choice.files)
+            self.note_files(_kind_of(task.choice), task.choice.files)
 
     def _reclaiming(self, job, *_):
         if isinstance(job, CompactionJob):
-            self._note_files("reclaim", job._task.choice.files)
+            self.note_files("reclaim", job._task.choice.files)
 
     def _installed(self, result, store, task):
-        self._note_files("copy", task.catalog.files)
+        self.note_files("copy", task.catalog.files)
 
     def _moved(self, result, moves, number, content, *_):
-        self._note_files("move", [file for database in content.databases for file in database.files])
+        self.note_files("move", [file for database in content.databases for file in database.files])
 
     def _joined(self, result, files, span, partitions):
-        self._note_files("join", [file for partition in partitions for file in partition.files])
+        self.note_files("join", [file for partition in partitions for file in partition.files])
 
     def _summary_read(self, visible, reader, summary):
         if visible is not None:
-            self._note_files("summary", reader._reader.timeline.files.between(summary.index.first, summary.index.last))
+            self.note_files("summary", reader._reader.timeline.files.between(summary.index.first, summary.index.last))
 
 
 def _observed(method, observer):

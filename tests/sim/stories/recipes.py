@@ -21,7 +21,9 @@ class Rename(Step):
 
     @classmethod
     def draw(cls, dice):
-        return cls(dice.device(), f"{dice.choice(dice.databases)}.{dice.choice('defg')}")
+        step = cls(dice.device(), f"{dice.choice(dice.databases)}.{dice.choice('defg')}")
+        dice.note_rename(step.old, step.new)
+        return step
 
     def play(self, run):
         model = run.model

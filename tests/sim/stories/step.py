@@ -18,6 +18,11 @@ class Step:
         return cls()
 
     @classmethod
+    def suits(cls, setup):
+        """False if the step would always skip itself in such a cluster. It is then not drawn."""
+        return True
+
+    @classmethod
     def kind(cls):
         """Its name in the report of meetings."""
         return cls.__name__

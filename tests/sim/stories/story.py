@@ -58,6 +58,12 @@ QUESTIONS = {
 }
 """Each table has the weights of its kinds of steps. Cheap steps are frequent, and those that undo much are rare."""
 
+PREPARATIONS = {
+    changes.MergeBackup: changes.BackUp,
+    changes.UnsetTtls: changes.SetTtl,
+}
+"""Such a step has no effect before the other one. So that is drawn in its place, until the history has it."""
+
 KINDS = (*dict.fromkeys(step.kind() for step in WRITES | CHANGES), *WORK)
 """All kinds of events that can meet on the same data."""
 
@@ -75,7 +81,7 @@ class Story:
         history = list(_history(Dice(number, "history")))
         if setup.is_costly:
             del history[LEAST_STEPS:]
-        return cls(setup, [*_scheduled(history, dice), *_ending(dice.databases)])
+        return cls(setup, [*_scheduled(history, dice, setup), *_ending(dice.databases)])
 
     def transcript(self):
         """The story as Python, for `test_transcripts.py`."""
@@ -101,18 +107,23 @@ def _history(dice):
     write_weights = WRITES if dice.chance(0.2) else {dice.weighted(WRITES): 1}
     change_weights = dice.swarm(CHANGES)
     change_share = dice.uniform(0.3, 0.6)
+    drawn = set()
     for number in range(dice.randint(LEAST_STEPS, MOST_STEPS)):
-        dice.move_focus()
         is_change = number > 4 and dice.chance(change_share)
-        yield dice.step(change_weights if is_change else write_weights), dice.focus
+        dice.move_focus(needs_point=is_change)
+        kind = dice.weighted(change_weights if is_change else write_weights)
+        if kind in PREPARATIONS and PREPARATIONS[kind] not in drawn:
+            kind = PREPARATIONS[kind]
+        drawn.add(kind)
+        yield kind.draw(dice), dice.focus
 
 
-def _scheduled(history, dice):
+def _scheduled(history, dice, setup):
     """Questions belong to the schedule, because they fill caches.
 
     A node flushes and summarizes all the time, so each of these has a share of its own. Other work is rare beside them.
     """
-    work_weights = dice.swarm(BACKGROUND)
+    work_weights = dice.swarm({kind: weight for kind, weight in BACKGROUND.items() if kind.suits(setup)})
     flush_share = dice.uniform(0.3, 0.9)
     summary_share = dice.choice((0, 0.5, 0.9, 0.9))
     work_share = dice.uniform(0.05, 0.3)

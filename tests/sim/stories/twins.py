@@ -29,6 +29,10 @@ class SwapWithTwin(Step):
     def draw(cls, dice):
         return cls(dice.choice((1, 1, 2, 3, 6)), dice.chance(0.3), dice.chance(0.3))
 
+    @classmethod
+    def suits(cls, setup):
+        return setup.replicas == 1
+
     def play(self, run):
         cluster = run.cluster
         needed(cluster.setup.replicas == 1)
@@ -40,10 +44,10 @@ class SwapWithTwin(Step):
             cluster.kill(node)
             for directory in directories:
                 earlier = run.earlier_files[node][-self.lag :][0]
-                self._swap(node, directory, earlier, settings)
+                self._swap(run, node, directory, earlier, settings)
         cluster.heal()
 
-    def _swap(self, node, directory, earlier_files, settings):
+    def _swap(self, run, node, directory, earlier_files, settings):
         disk = SimDisk(Random(0))
         for path, data in earlier_files.items():
             disk.put(path, data)
@@ -51,7 +55,9 @@ class SwapWithTwin(Step):
         if self.compacts:
             _sweep(twin)
         if self.is_damaged and (files := list(twin._catalog.files)):
-            path = node.draws.choice(files).directory_path
+            file = node.draws.choice(files)
+            run.meetings.note_files("repair", [file])
+            path = file.directory_path
             disk.flip_somewhere(f"{directory}/{path}")
             twin.note_damage(path, "a story has flipped a bit")
         source = Source(GroupStore.open(node.disk, directory, settings, _at_once), node.disk)
