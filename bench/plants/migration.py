@@ -7,7 +7,7 @@ summarizes only one of the spans that have the same points at other times.
 from dataclasses import replace
 
 from bench.plants.plant import DATABASE, Plant
-from iotdb_cluster.server.query.scan.summary_builder import build_summary
+from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.storage.columns.runs import RunStatistics
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet

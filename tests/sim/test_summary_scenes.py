@@ -6,8 +6,8 @@ import pytest
 
 from iotdb_cluster.server.node import summary_keeper
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
+from iotdb_cluster.server.query.scan.summaries.reader import VisibleSummary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
-from iotdb_cluster.storage.timeseries.read.summary_reader import VisibleSummary
 from iotdb_cluster.types.formats import FORMAT_8
 from tests.sim.cluster.spread_scene import SpreadScene
 

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
-from iotdb_cluster.server.query.scan.summary_upkeep import unprepared_files, write_next_summary
+from iotdb_cluster.server.query.scan.summaries.upkeep import unprepared_files, write_next_summary
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 

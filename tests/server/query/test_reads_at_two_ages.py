@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.server.query.scan.store_pages import page_of_store
-from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.read import extent
 from iotdb_cluster.storage.timeseries.read.chunks import FileSource

@@ -9,8 +9,8 @@ import pytest
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
-from iotdb_cluster.server.query.scan.summary_builder import build_summary
-from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.server.query.scan.summaries.builder import build_summary
+from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass

@@ -5,7 +5,7 @@ from math import inf
 from unittest.mock import patch
 
 from iotdb_cluster.cluster.datagroup.room import CHECK_INTERVAL_MS, REPORT_VALID_MS
-from iotdb_cluster.server.query.scan.summary_upkeep import write_next_summary
+from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.jobs import partition_work
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState

@@ -9,9 +9,9 @@ from contextlib import ExitStack, contextmanager
 from itertools import combinations, permutations, product
 from unittest.mock import patch
 
+from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.read.summary_reader import SummaryReader
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from tests.sim.stories.model import HOURS, database_of, hour_of

@@ -14,7 +14,8 @@ from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable, partials_for
 from iotdb_cluster.server.query.scan.hourly import hours_have
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
-from iotdb_cluster.server.query.scan.summary_aggregator import SummaryAggregator, windows_suit_hours
+from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator, windows_suit_hours
+from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Mask, ranges
@@ -32,7 +33,6 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
     text_bytes_of,
 )
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
-from iotdb_cluster.storage.timeseries.read.summary_reader import SummaryReader
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.storage.timeseries.summaries.summary import SummaryUnusable

@@ -3,13 +3,13 @@
 from collections import Counter
 from dataclasses import replace
 
+from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.server.requests.statements.unused_tag_keys import drop_unused_tag_keys
 from iotdb_cluster.storage.timeseries.history import joining
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, spans_left
 from iotdb_cluster.storage.timeseries.parquet.file_layout import Share
-from iotdb_cluster.storage.timeseries.read.summary_reader import SummaryReader
 from iotdb_cluster.storage.timeseries.summaries import coverage
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryIndex
 from iotdb_cluster.types.formats import Feature, supports

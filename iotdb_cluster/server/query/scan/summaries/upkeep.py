@@ -6,7 +6,7 @@ from contextlib import suppress
 import structlog
 
 from iotdb_cluster.errors import FileDamaged
-from iotdb_cluster.server.query.scan.summary_builder import build_summary
+from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.storage.timeseries.store_reads import StoreReads
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unprepared_count
