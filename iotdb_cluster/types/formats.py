@@ -145,6 +145,9 @@ class Feature(Enum):
     LINK_PROBES = FORMAT_9, "probes that fill a packet, and that tell whether a node copies files"
     PERIOD_CHECKSUMS = FORMAT_9, "checksums of the history, and copies of only what differs"
 
+    DECLINED_COPIES = FORMAT_10, "snapshots that a follower declines if its missed entries are smaller"
+    NODE_LOADS = FORMAT_10, "probes that tell the series of each replica, and whether a node cannot catch up"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description
