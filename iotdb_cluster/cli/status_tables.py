@@ -93,8 +93,17 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
         if (files := node.unprepared_files or 0) >= UNPREPARED_FILES_SHOWN:
             text = f"{address_text((node.ip, node.meta_port))} has {files:,} data files left to summarize or merge"
             console.print(f"{text}; long queries are slower until then", markup=False, soft_wrap=True)
+        _show_background_work(node, console)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
+
+
+def _show_background_work(node: NodeStatus, console: Console) -> None:
+    pending = node.pending_files or {}
+    if max(pending.values(), default=0) >= UNPREPARED_FILES_SHOWN:
+        counts = ", ".join(f"{files:,} for {work}" for work, files in sorted(pending.items()) if files)
+        text = f"data files that wait for background work on {address_text((node.ip, node.meta_port))}: {counts}"
+        console.print(text, markup=False, soft_wrap=True)
 
 
 def _nodes(status: ClusterStatus) -> Table:

@@ -389,6 +389,14 @@ def test_the_work_on_an_old_history_shows_its_progress_and_is_no_problem(answers
     ]
 
 
+def test_much_background_work_is_shown_by_its_kind(answers, terminal):
+    much = {"checks": 58_000, "checksums": 256, "summaries": 0}
+    answers |= {9001: healthy(1, pending_files=much), 9002: healthy(2, pending_files={"checks": 9}), 9003: healthy(3)}
+    assert ["data files that wait for background work on 127.0.0.1:9001: 58,000 for checks, 256 for checksums"] == [
+        line for line in run_status().output.splitlines() if "background" in line
+    ]
+
+
 def test_refused_writes_fail_no_check_of_a_script(answers):
     answers |= {9001: healthy(1), 9002: healthy(2, refused_write_age_s=5), 9003: healthy(3)}
     done = run_status("--strict")

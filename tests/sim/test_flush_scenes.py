@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.cluster.datagroup import compaction_timing
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.system.background_time import CREDIT_MS, TIME_SHARE, Work
 from iotdb_cluster.types.identity import EntryId
 from tests.sim.cluster.scene import Scene
 
@@ -101,7 +102,7 @@ def overwrite_and_flush(scene: Scene) -> None:
 
 
 def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of_the_time(monkeypatch):
-    monkeypatch.setattr(compaction_timing, "FOLD_BURST_MS", 0)
+    monkeypatch.setitem(CREDIT_MS, Work.FOLDS, 0)
     scene = Scene(databases=1, times=1).boot()
     for _ in range(2):
         overwrite_and_flush(scene)
@@ -110,7 +111,7 @@ def test_replaced_points_are_folded_when_the_group_is_calm_and_within_a_share_of
     assert {1} == rows_in_files(scene)
     for node in scene.nodes:
         for member in node.node.groups:
-            member.flushing._compactions._folds_paid_at_ms = node.clock.now_ms() + 10_000
+            member.context.background.charge(Work.FOLDS, 10_000 * TIME_SHARE / len(node.node.groups), member.group)
     overwrite_and_flush(scene)
     scene.run_ms(8_000)
     assert {2} == rows_in_files(scene)

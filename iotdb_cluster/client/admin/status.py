@@ -59,6 +59,8 @@ class NodeStatus:
     disk_free_bytes: int | None = None
     unprepared_files: int | None = None
     """The data files that wait for a summary or for compaction. After an upgrade or a copy, they may be all."""
+    pending_files: dict[str, int] | None = None
+    """About how many data files wait for each kind of background work."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -410,6 +412,7 @@ def _node_status(node: Node, survey: Survey) -> NodeStatus:
         zone=zones_in(survey)[node.identifier],
         disk_free_bytes=None if report is None else report.disk_free_bytes,
         unprepared_files=None if report is None else report.unprepared_files,
+        pending_files=None if report is None else report.pending_files,
     )
 
 

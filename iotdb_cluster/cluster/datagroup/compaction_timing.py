@@ -2,14 +2,11 @@
 
 from enum import Enum
 
+from iotdb_cluster.system.background_time import BackgroundTime, Work
+from iotdb_cluster.types.identity import GroupId
+
 FOLD_DELAY_MS = 2_000
 """Folds begin this long after a flush. So they do not slow down an import, and take a burst of late points at once."""
-
-FOLD_SHARE = 20
-"""On average, folds run for one part in so many of the time."""
-
-FOLD_BURST_MS = 600_000
-"""Folds may run for this long without a pause, if they have not used their share before."""
 
 SWEEP_INTERVAL_MS = 7 * 86_400_000
 """A store counts flushes until its next sweep. This limits the wait of one that hardly flushes."""
@@ -23,13 +20,13 @@ class Search(Enum):
 
 
 class CompactionTiming:
-    """A search that has found nothing is repeated only after a change, and folds get a share of the time."""
+    """A search that has found nothing is repeated only after a change, and folds take background time."""
 
-    def __init__(self, now_ms: int) -> None:
+    def __init__(self, now_ms: int, background: BackgroundTime, group: GroupId) -> None:
+        self._background = background
+        self._group = group
         self._open = set(Search)
         """The searches that may find work."""
-        self._folds_paid_at_ms = now_ms
-        """When all folds so far will be within their share of the time."""
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
 
     def reopen(self, *searches: Search) -> None:
@@ -48,8 +45,8 @@ class CompactionTiming:
         return True
 
     def due_search(self, now_ms: int, flushed_at_ms: int) -> Search | None:
-        folds_at_ms = max(flushed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
-        if self.is_open(Search.ALL_WORK) and now_ms >= folds_at_ms:
+        wants_folds = self.is_open(Search.ALL_WORK) and now_ms >= flushed_at_ms + FOLD_DELAY_MS
+        if wants_folds and self._background.allows(Work.FOLDS, self._group):
             return Search.ALL_WORK
         return Search.URGENT_WORK if self.is_open(Search.URGENT_WORK) else None
 
@@ -58,4 +55,4 @@ class CompactionTiming:
 
     def note_job(self, search: Search, begun_ms: int, ended_ms: int) -> None:
         if search is Search.ALL_WORK:
-            self._folds_paid_at_ms = max(self._folds_paid_at_ms, begun_ms) + FOLD_SHARE * (ended_ms - begun_ms)
+            self._background.charge(Work.FOLDS, ended_ms - begun_ms, self._group)

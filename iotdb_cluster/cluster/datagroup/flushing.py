@@ -60,7 +60,7 @@ class Flusher:
         self._waiters: list[tuple[LogIndex, Pending[None]]] = []
         self._space = SpacePolicy(member, member.context.clock)
         self._flushes = FlushTiming(member, self._space)
-        self._compactions = CompactionTiming(member.context.clock.now_ms())
+        self._compactions = CompactionTiming(member.context.clock.now_ms(), member.context.background, member.group)
         self._checked_room = 0
         """The bytes that a compaction could use at the last search."""
         self._is_memory_full = False

@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.background_time import BackgroundTime
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher
@@ -53,6 +54,7 @@ class Context:
     hasher: Hasher
     large_queries: LargeQueries = field(default_factory=LargeQueries)
     admission: Admission = field(default_factory=Admission)
+    background: BackgroundTime = field(init=False)
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()
@@ -63,10 +65,11 @@ class Context:
     """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
     ballast_bytes: int = 0
     """The size of the ballast, as of its last check."""
-    unprepared_files: int = 0
-    """The data files that wait for a summary or for compaction, as of the last look of `SummaryKeeper`."""
     room_on_all_nodes: Callable[[], tuple[int, str]] = lambda: (1 << 62, "")
     """The bytes for series that the fullest node has left, and its name. Set once the node is wired."""
+
+    def __post_init__(self) -> None:
+        self.background = BackgroundTime(self.clock)
 
     @property
     def is_disk_hanging(self) -> bool:

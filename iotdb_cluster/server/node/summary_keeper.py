@@ -9,14 +9,12 @@ from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
-from iotdb_cluster.server.query.scan.summaries.upkeep import unprepared_files, write_next_summary
+from iotdb_cluster.server.query.scan.summaries.upkeep import unfolded_files, unsummarized_files, write_next_summary
+from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 
 IDLE_MS = 10_000
-
-TIME_SHARE = 10
-"""Summaries are computed for one part in so many of the time, at most."""
 
 
 class _Stopped(Exception):
@@ -41,13 +39,24 @@ class SummaryKeeper:
                 await pause(Deadline.after(clock, IDLE_MS), self._end)
             has_worked = False
             members = list(self._groups) if self._may_write else []
-            self._context.unprepared_files = sum(unprepared_files(member.store) for member in members)
+            self._count_pending(members)
             for member in members:
                 begun_at_ms = clock.now_ms()
                 if self._write_next(member):
                     has_worked = True
-                    spent_ms = max(1, clock.now_ms() - begun_at_ms)
-                    await pause(Deadline.after(clock, (TIME_SHARE - 1) * spent_ms), self._end)
+                    await self._pay(max(1, clock.now_ms() - begun_at_ms))
+
+    def _count_pending(self, members: list[DataGroupMember]) -> None:
+        """The files that wait for compaction are counted here, too, because a turn has no time for that."""
+        background = self._context.background
+        background.note_pending(Work.SUMMARIES, sum(unsummarized_files(member.store) for member in members))
+        background.note_pending(Work.FOLDS, sum(unfolded_files(member.store) for member in members))
+
+    async def _pay(self, spent_ms: int) -> None:
+        background = self._context.background
+        background.charge(Work.SUMMARIES, spent_ms)
+        while not self._end.done and (wait_ms := background.wait_ms(Work.SUMMARIES)):
+            await pause(Deadline.after(self._context.clock, wait_ms), self._end)
 
     @property
     def _may_write(self) -> bool:

@@ -481,6 +481,8 @@ class Report:
     """The data files that wait for a summary or for compaction. The newest ones always do."""
     failed_compactions: tuple[FailedJobReport, ...] = ()
     failed_flushes: tuple[FailedJobReport, ...] = ()
+    pending_files: dict[str, int] = field(default_factory=dict)
+    """About how many data files wait for each kind of background work. Empty before 0.9."""
 
     @property
     def meta(self) -> GroupReport | None:

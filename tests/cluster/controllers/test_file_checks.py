@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs.file_checks import POSITION_FILE, SAVE_MS, checked_blocks
+from iotdb_cluster.system.background_time import BackgroundTime, Work
 from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from tests.sim.disk import SimDisk
 
@@ -19,6 +20,7 @@ class Node:
     def __init__(self, file_ms=SAVE_MS, cluster_format=NEWEST_FORMAT, capacity_bytes=1 << 30):
         self.disk = SimDisk(Random(1), capacity_bytes=capacity_bytes)
         self.clock = self
+        self.background = BackgroundTime(SimpleNamespace(now_ms=lambda: 0))
         self.runtime = SimpleNamespace(journal=SimpleNamespace(format=cluster_format))
         self.files = list(ALL)
         self._file_ms = file_ms
@@ -53,6 +55,20 @@ def test_a_restart_goes_on_with_the_unfinished_file_and_reads_the_earlier_ones_l
     assert ALL[:5] == node.start_and_read(5)
     node.disk.crash()
     assert [*ALL[4:], *ALL[:4]] == node.start_and_read()
+
+
+def test_a_pass_waits_for_background_time_and_counts_the_files_that_are_left():
+    node = Node()
+    node.background = BackgroundTime(node)
+    steps = checked_blocks(node, node)
+    assert [True] * 3 == list(islice(steps, 3))
+    assert ALL[:1] == node._read
+    left = []
+    for _ in steps:
+        left.append(node.background.pending_files(Work.FILE_CHECKS))
+        node._now_ms += node.background.wait_ms(Work.FILE_CHECKS)
+    assert [6, 5, 4, 3, 2, 1] == left
+    assert 0 == node.background.pending_files(Work.FILE_CHECKS)
 
 
 def test_the_file_at_the_position_may_be_gone():

@@ -13,6 +13,7 @@ from iotdb_cluster.errors import MalformedInput, Unreachable
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.protocol.payloads.periods import DisputedTimes, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.system.background_time import BackgroundTime
 from iotdb_cluster.types.backlog import SPANS_MAX, Span
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
@@ -50,6 +51,7 @@ class Member:
         self.context = SimpleNamespace(
             me=NODES[number],
             clock=MonotonicClock(),
+            background=BackgroundTime(MonotonicClock()),
             settings=SETTINGS,
             peers=self,
             address_book=SimpleNamespace(find=NODES.get),

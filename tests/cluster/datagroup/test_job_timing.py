@@ -5,15 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.cluster.datagroup.compaction_timing import (
-    FOLD_BURST_MS,
     FOLD_DELAY_MS,
-    FOLD_SHARE,
     SWEEP_INTERVAL_MS,
     CompactionTiming,
     Search,
 )
 from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.background_time import CREDIT_MS, TIME_SHARE, BackgroundTime, Work
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.membership import Membership
@@ -122,8 +121,12 @@ def test_single_writes_skip_the_check_until_the_log_has_grown_or_a_flush_is_requ
     assert not replica.write()
 
 
+def compaction_timing(now_ms=lambda: 0):
+    return CompactionTiming(0, BackgroundTime(SimpleNamespace(now_ms=now_ms)), group=1)
+
+
 def test_a_search_without_a_result_is_repeated_only_after_a_change():
-    timing = CompactionTiming(0)
+    timing = compaction_timing()
     assert Search.URGENT_WORK is timing.due_search(FOLD_DELAY_MS - 1, 0)
     timing.note_nothing_found(Search.URGENT_WORK)
     assert timing.due_search(FOLD_DELAY_MS - 1, 0) is None
@@ -135,16 +138,19 @@ def test_a_search_without_a_result_is_repeated_only_after_a_change():
 
 
 def test_folds_pause_after_a_burst_and_other_work_goes_on():
-    timing, ended_ms = CompactionTiming(0), 2 * FOLD_BURST_MS
-    timing.note_job(Search.URGENT_WORK, 0, ended_ms)
-    assert Search.ALL_WORK is timing.due_search(ended_ms, 0)
-    timing.note_job(Search.ALL_WORK, 0, ended_ms)
-    assert Search.URGENT_WORK is timing.due_search(FOLD_SHARE * FOLD_BURST_MS - 1, 0)
-    assert Search.ALL_WORK is timing.due_search(FOLD_SHARE * FOLD_BURST_MS, 0)
+    now_ms = 2 * CREDIT_MS[Work.FOLDS]
+    timing = compaction_timing(lambda: now_ms)
+    timing.note_job(Search.URGENT_WORK, 0, now_ms)
+    assert Search.ALL_WORK is timing.due_search(now_ms, 0)
+    timing.note_job(Search.ALL_WORK, 0, now_ms)
+    now_ms += CREDIT_MS[Work.FOLDS] / TIME_SHARE - 1
+    assert Search.URGENT_WORK is timing.due_search(now_ms, 0)
+    now_ms += 1
+    assert Search.ALL_WORK is timing.due_search(now_ms, 0)
 
 
 def test_a_sweep_is_due_once_in_each_interval_and_reopens_the_folds():
-    timing = CompactionTiming(0)
+    timing = compaction_timing()
     timing.note_nothing_found(Search.ALL_WORK)
     assert [False, True, False] == [timing.take_sweep(SWEEP_INTERVAL_MS + later) for later in (-1, 0, 1)]
     assert timing.is_open(Search.ALL_WORK)

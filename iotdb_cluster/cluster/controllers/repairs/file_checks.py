@@ -29,6 +29,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
     content_steps,
 )
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
@@ -51,7 +52,20 @@ class _Position(NamedTuple):
 
 
 def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
-    """Make one pass. Yield true after each step. The stores note the damage."""
+    """Make one pass. Yield true after each step, and while the next one waits for background time.
+
+    The stores note the damage.
+    """
+    steps = _steps_of_pass(context, groups)
+    while True:
+        if context.background.allows(Work.FILE_CHECKS):
+            with context.background.step(Work.FILE_CHECKS):
+                if not next(steps, False):
+                    return
+        yield True
+
+
+def _steps_of_pass(context: Context, groups: DataGroups) -> Iterator[bool]:
     files = [
         (_Position(member.group, file.database, file.min_time), file.directory_path)
         for member in groups
@@ -61,13 +75,15 @@ def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
     begin = _load_position(context)
     start = 0 if begin is None else bisect_left(files, begin, key=lambda pair: pair[0])
     saved_at_ms = context.clock.now_ms()
-    for position, path in [*files[start:], *files[:start]]:
+    for checked, (position, path) in enumerate([*files[start:], *files[:start]]):
+        context.background.note_pending(Work.FILE_CHECKS, len(files) - checked)
         if context.clock.now_ms() - saved_at_ms >= SAVE_MS:
             _save_position(context, position)
             saved_at_ms = context.clock.now_ms()
         if (member := groups.get(position.group)) is not None:
             for _ in checking_steps(context.disk, member.store, path):
                 yield True
+    context.background.note_pending(Work.FILE_CHECKS, 0)
 
 
 def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:

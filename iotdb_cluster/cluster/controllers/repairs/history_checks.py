@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Busy, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
+from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
@@ -31,9 +32,6 @@ ROUND_MS = 300_000
 
 STEP_MS = 250
 """A step begins no further period after this time, so that repairs need not wait."""
-
-READ_SHARE = 20
-"""On average, checksums are computed for one part in so many of the time."""
 
 FIRST_COMPARISON_MS = 900_000
 """The time from a start to the first comparison, and from one that has found a difference or has failed to the next."""
@@ -66,7 +64,6 @@ class HistoryChecks:
         self._groups = groups
         self._replicas: dict[DataGroupMember, _Replica] = {}
         self._round_at_ms = 0
-        self._read_at_ms = 0
 
     def reports(self) -> tuple[DifferenceReport, ...]:
         """For any thread."""
@@ -77,15 +74,17 @@ class HistoryChecks:
             for (peer, database), differences in sorted(replica.differences.items())
         )
 
+    @property
+    def is_reading(self) -> bool:
+        """True while the present round has periods left, so that the next step should follow soon."""
+        return any(replica.unread for replica in self._replicas.values())
+
     async def step(self, is_stopping: Callable[[], bool]) -> None:
         clock = self._context.clock
         if clock.now_ms() >= self._round_at_ms:
             self._round_at_ms = clock.now_ms() + ROUND_MS
             self._begin_round()
-        if clock.now_ms() >= self._read_at_ms:
-            begun_ms = clock.now_ms()
-            self._read_until(begun_ms + STEP_MS, is_stopping)
-            self._read_at_ms = begun_ms + READ_SHARE * (clock.now_ms() - begun_ms)
+        self._read_if_allowed(is_stopping)
         for member, replica in self._replicas.items():
             if clock.now_ms() >= replica.compare_at_ms and not member.is_closed and not is_stopping():
                 await self._compare(member, replica, is_stopping)
@@ -114,6 +113,15 @@ class HistoryChecks:
     def _peers_of(self, member: DataGroupMember) -> list[NodeId]:
         membership = member.raft.membership
         return [] if membership is None else sorted(membership.all_voters - {self._context.me.identifier})
+
+    def _read_if_allowed(self, is_stopping: Callable[[], bool]) -> None:
+        background = self._context.background
+        if not background.allows(Work.CHECKSUMS):
+            return
+        with background.step(Work.CHECKSUMS):
+            self._read_until(self._context.clock.now_ms() + STEP_MS, is_stopping)
+            databases = [periods for replica in self._replicas.values() for periods in replica.databases.values()]
+            background.note_pending(Work.CHECKSUMS, sum(periods.pending_files for periods in databases))
 
     def _read_until(self, until_ms: int, is_stopping: Callable[[], bool]) -> None:
         for member, replica in self._replicas.items():

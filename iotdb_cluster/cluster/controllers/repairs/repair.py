@@ -47,7 +47,7 @@ log = structlog.get_logger()
 PULLED_DIRECTORY = "repair"
 
 BLOCK_PAUSE_MS = 30
-"""The pause after each megabyte that is checked. So the checks use a small part of the disk's speed."""
+"""The least pause between two steps of the checks. `BackgroundTime` decides whether the next one is due then."""
 
 CHECK_AGAIN_MS = 30 * 24 * 3_600_000
 """How often all data files are read. Disks lose sectors that nobody reads for years."""
@@ -164,7 +164,8 @@ class RepairController:
                 blocks = checked_blocks(self._context, self._groups)
                 begun_at_ms = clock.now_ms()
             idle_ms = REPAIR_AGAIN_MS if self._damaged or self._start_files.has_damage else IDLE_MS
-            await pause(Deadline.after(clock, BLOCK_PAUSE_MS if is_reading else idle_ms), end)
+            has_work = is_reading or self.history.is_reading
+            await pause(Deadline.after(clock, BLOCK_PAUSE_MS if has_work else idle_ms), end)
         if any(not self._other_voters(member.raft.membership) for member in self._groups):
             await self._check_before_stop()
 

@@ -34,6 +34,7 @@ from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES
 from iotdb_cluster.storage.partition.rebalancing import slots_to_move
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait
@@ -140,7 +141,8 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         disk_reserve_bytes=settings.disk_reserve_mb * MIB,
         copy_floor_bytes=copy_floor_bytes(context),
         ballast_bytes=context.ballast_bytes,
-        unprepared_files=context.unprepared_files,
+        unprepared_files=max(map(context.background.pending_files, (Work.SUMMARIES, Work.FOLDS))),
+        pending_files={work.value: context.background.pending_files(work) for work in Work},
         is_disk_overstated=context.is_disk_overstated,
         overload_refusals=context.admission.recent_refusal_count,
         samples=(

@@ -30,6 +30,12 @@ class SettledPeriods:
         self._latest = files
         self._complete = {page: self._complete[page] for page in files.pages if page in self._complete}
 
+    @property
+    def pending_files(self) -> int:
+        """The files of the pages in which a period may lack its checksum."""
+        pages = () if self._latest is None else self._latest.pages
+        return sum(len(page.files) for page in pages if page not in self._complete)
+
     def unknown(self, files: FileSet, deletions: Sequence[Deletion], checksums: PeriodChecksums) -> Iterator[Period]:
         """The settled periods without a checksum, latest page first. The caller computes each before it goes on."""
         settled = self._settled

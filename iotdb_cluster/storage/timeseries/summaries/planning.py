@@ -35,12 +35,17 @@ def next_span(files: FileSet, coverage: Coverage, damaged: Container[str]) -> Sp
     return None
 
 
-def unprepared_count(files: FileSet, coverage: Coverage) -> int:
-    """About how many files wait for a summary, or for compaction to finish with their partition."""
+def unsummarized_count(files: FileSet, coverage: Coverage) -> int:
+    """About how many files wait for a summary."""
     current = [summary.index for summary in coverage.summaries if summary not in coverage.outdated]
     unsummarized = sum([len(page.files) for page in files.pages]) - sum([index.source_count for index in current])
+    return max(0, unsummarized)
+
+
+def unfolded_count(files: FileSet) -> int:
+    """How many files wait for compaction to finish with their partition."""
     unfinished = files.partitions_in((*_UNSETTLED, PartitionState.DEFERRED), before=inf)
-    return max(unsummarized, sum([len(partition.files) for partition in unfinished]))
+    return sum([len(partition.files) for partition in unfinished])
 
 
 def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:

@@ -9,7 +9,7 @@ from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.storage.timeseries.store_reads import StoreReads
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
-from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unprepared_count
+from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unfolded_count, unsummarized_count
 
 log = structlog.get_logger()
 
@@ -28,12 +28,21 @@ def write_next_summary(
     return any(_write_next(store, database, has_room_for, check) for database in databases)
 
 
-def unprepared_files(store: StoreReads) -> int:
-    """About how many data files of a store wait for work in the background."""
+def unsummarized_files(store: StoreReads) -> int:
+    """About how many data files of a store wait for a summary."""
     count = 0
     for database in store.databases():
         with store.pinned_files(database) as (files, _):
-            count += unprepared_count(files, store.summaries.coverage(database, files))
+            count += unsummarized_count(files, store.summaries.coverage(database, files))
+    return count
+
+
+def unfolded_files(store: StoreReads) -> int:
+    """How many data files of a store wait for compaction to finish with their partition."""
+    count = 0
+    for database in store.databases():
+        with store.pinned_files(database) as (files, _):
+            count += unfolded_count(files)
     return count
 
 

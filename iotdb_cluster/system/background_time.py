@@ -1,0 +1,92 @@
+"""The one budget of a node for work that can wait (docs/internals/storage.md, "Background time")."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from enum import StrEnum
+from math import ceil
+from threading import Lock
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.types.identity import GroupId
+
+TIME_SHARE = 0.25
+"""In the long run, all background work together takes at most this part of the time of one core."""
+
+
+class Work(StrEnum):
+    """The kinds of background work. `status` shows the values, also as JSON keys."""
+
+    FOLDS = "compaction"
+    SUMMARIES = "summaries"
+    CHECKSUMS = "checksums"
+    FILE_CHECKS = "checks"
+
+
+CREDIT_MS = {Work.FOLDS: 600_000}
+"""The debt up to which a kind goes on without a pause. Late points slow queries down until they are folded."""
+
+_Account = tuple[Work, GroupId | None]
+
+
+class BackgroundTime:
+    """Says when each kind of work may take its next step. For any thread.
+
+    The duration of a step becomes a debt of its account, and the next step waits until that is paid. Passing time pays
+    `TIME_SHARE` of itself, in equal parts to all accounts with debts. So an account alone gets the whole budget, and no
+    account waits for the debt of another one, however long that one's steps are.
+
+    Each kind has one account. If each replica decides by itself when it works, it names its group and has its own.
+    Otherwise the replica that asks most often would get all the time.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._lock = Lock()
+        self._debts_ms: dict[_Account, float] = {}
+        self._paid_at_ms = 0
+        self._pending_files: dict[Work, int] = {}
+
+    def wait_ms(self, work: Work, group: GroupId | None = None) -> int:
+        """The least time until the next step; 0 if it may begin now. Ask again afterwards."""
+        with self._lock:
+            self._pay()
+            excess_ms = self._debts_ms.get((work, group), 0) - CREDIT_MS.get(work, 0)
+        return max(0, ceil(excess_ms / TIME_SHARE))
+
+    def allows(self, work: Work, group: GroupId | None = None) -> bool:
+        return self.wait_ms(work, group) == 0
+
+    def charge(self, work: Work, spent_ms: int, group: GroupId | None = None) -> None:
+        """Record a step that has just ended."""
+        with self._lock:
+            self._pay()
+            self._debts_ms[work, group] = self._debts_ms.get((work, group), 0) + spent_ms
+
+    @contextmanager
+    def step(self, work: Work) -> Iterator[None]:
+        """Charge the duration of the block, even if it fails."""
+        begun_at_ms = self._clock.now_ms()
+        try:
+            yield
+        finally:
+            self.charge(work, self._clock.now_ms() - begun_at_ms)
+
+    def _pay(self) -> None:
+        now_ms = self._clock.now_ms()
+        earned_ms = (now_ms - self._paid_at_ms) * TIME_SHARE
+        self._paid_at_ms = now_ms
+        # The smallest debts come first, because the others share what they leave.
+        debts = sorted(self._debts_ms.items(), key=lambda item: item[1])
+        self._debts_ms = {}
+        for position, (account, debt_ms) in enumerate(debts):
+            paid_ms = min(debt_ms, earned_ms / (len(debts) - position))
+            earned_ms -= paid_ms
+            if paid_ms < debt_ms:
+                self._debts_ms[account] = debt_ms - paid_ms
+
+    def note_pending(self, work: Work, files: int) -> None:
+        """Record about how many data files of the node wait for this work. Only `status` depends on it."""
+        self._pending_files[work] = files
+
+    def pending_files(self, work: Work) -> int:
+        return self._pending_files.get(work, 0)
