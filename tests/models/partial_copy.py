@@ -7,6 +7,8 @@ ahead of it or behind it. A checksum is the set of visible points itself, so the
 The receiver may have lost its catalog. It then has only the files of its directory, in an order that may be wrong.
 
 The search looks for a replica whose points are not those of the log at its index.
+
+In `RangeModel`, the source cannot vouch for a time range, and the other replica may serve it in its place.
 """
 
 from typing import NamedTuple
@@ -26,6 +28,17 @@ RULES = {
     "confirms_found": "files that no catalog names are kept only if their checksums are equal, like all others",
     "greatest_version": "the next flush gets a version above those of both replicas",
     "one_switch": "all ranges and the index change at once",
+}
+
+RANGE_RULES = {
+    "unknown_is_not_empty": "an unknown range counts even where its replica has no file",
+    "helper_knows": "a helper serves no range that overlaps an unknown range of its own",
+    "needs_proof": "a helper's range serves only with an equal checksum, or if it is unchanged between both indexes",
+    "proves_whole_range": "the proof covers all times of the exchanged files, not only the unknown ones",
+    "later_epochs": "the proof uses the epochs of the replica with the later index",
+    "epochs_have_deletions": "an epoch has the times of deletions, too",
+    "joins_to_later": "two epochs that are joined get the later index",
+    "distrusts_outvoted": "the checksum of an outvoted range confirms nothing",
 }
 
 
@@ -62,6 +75,8 @@ class Replica(NamedTuple):
     deletions: tuple = ()
     next_version: int = 1
     next_deletion: int = 1
+    epochs: tuple = ()
+    """For `RangeModel`: the last index of each flush, and the times that it has changed."""
 
 
 class State(NamedTuple):
@@ -220,3 +235,85 @@ class Model:
     def _is_equal(ours, theirs, first, last):
         """A checksum is that of the points between the borders, even if a file reaches beyond them."""
         return {time: value for time, value in ours.items() if first <= time <= last} == theirs
+
+
+class Unknown(NamedTuple):
+    first: int
+    last: int
+    is_outvoted: bool
+
+
+def with_a_fault(replica):
+    """A file is damaged. Or the replica has silently lost its points, and is outvoted."""
+    for file in replica.files:
+        yield replica, Unknown(file.first, file.last, is_outvoted=False)
+        others = tuple(each for each in replica.files if each is not file)
+        yield replica._replace(files=others), Unknown(file.first, file.last, is_outvoted=True)
+
+
+def points_within(replica, times):
+    return {time: value for time, value in visible(replica.files, replica.deletions).items() if time in times}
+
+
+class RangeModel(Model):
+    """The receiver is the helper. `Model` has shown that whole ranges of two replicas can be joined."""
+
+    def __init__(self, without=None, *, entries=3):
+        super().__init__(entries=entries)
+        self.rules = RANGE_RULES.keys() - {without}
+
+    def _steps(self, state):
+        if state.phase == "receiver":
+            jobs = self._jobs(state.receiver, state.log)
+            yield from ((label, state._replace(receiver=after)) for label, after in jobs)
+        else:
+            yield from super()._steps(state)
+
+    def _jobs(self, replica, log):
+        for label, after in super()._jobs(replica, log):
+            if after.covered == replica.covered:
+                yield label, after
+                continue
+            changed = list(after.files[len(replica.files) :])
+            if "epochs_have_deletions" in self.rules:
+                changed += after.deletions[len(replica.deletions) :]
+            times = frozenset(time for each in changed for time in range(each.first, each.last + 1))
+            yield label, after._replace(epochs=(*replica.epochs, (after.covered, times)))
+        if len(replica.epochs) > 1:
+            (earlier, some), (later, more), *rest = replica.epochs
+            index = later if "joins_to_later" in self.rules else earlier
+            yield "two epochs are joined", replica._replace(epochs=((index, some | more), *rest))
+
+    def check(self, state):
+        if state.phase != "receiver":
+            return None
+        expected = points_of_log(state.log[: state.source.covered])
+        for source, unknown in with_a_fault(state.source):
+            for helper, unknown_there in ((state.receiver, None), *with_a_fault(state.receiver)):
+                points = self._completed(source, unknown, helper, unknown_there)
+                if points is not None and points != expected:
+                    return "a copy has other points than the log at the index of its offer"
+                if points is None and unknown_there is None and helper.covered == source.covered:
+                    return "an intact replica at the same index does not serve, so a repair might never end"
+        return None
+
+    def _completed(self, source, unknown, helper, unknown_there):
+        """The points of the copy, or None if it must wait."""
+        has_files = any(file.first <= unknown.last and unknown.first <= file.last for file in source.files)
+        if not has_files and "unknown_is_not_empty" not in self.rules:
+            return points_within(source, TIMES)
+        ranges = ranges_of([*source.files, *helper.files, *filter(None, (unknown, unknown_there))])
+        (times,) = [range(first, last + 1) for first, last in ranges if first <= unknown.first <= last]
+        if unknown_there is not None and unknown_there.first in times and "helper_knows" in self.rules:
+            return None
+        has_checksum = not unknown.is_outvoted or "distrusts_outvoted" not in self.rules
+        is_equal = has_checksum and points_within(source, times) == points_within(helper, times)
+        proved = times if "proves_whole_range" in self.rules else range(unknown.first, unknown.last + 1)
+        if "needs_proof" in self.rules and not is_equal and not self._is_unchanged(source, helper, proved):
+            return None
+        return points_within(source, set(TIMES) - set(times)) | points_within(helper, times)
+
+    def _is_unchanged(self, source, helper, times):
+        earlier, later = sorted((source, helper), key=lambda replica: replica.covered)
+        epochs = later.epochs if "later_epochs" in self.rules else source.epochs
+        return all(changed.isdisjoint(times) for index, changed in epochs if index > earlier.covered)
