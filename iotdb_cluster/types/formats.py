@@ -148,6 +148,8 @@ class Feature(Enum):
     DECLINED_COPIES = FORMAT_10, "snapshots that a follower declines if its missed entries are smaller"
     NODE_LOADS = FORMAT_10, "probes that tell the series of each replica, and whether a node cannot catch up"
 
+    UNKNOWN_RANGES = FORMAT_10, "offers with unknown time ranges, and manifests that tell which times have changed"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -126,6 +126,8 @@ class StoreState:
         manifest = catalog.root
         databases = {entry.path: Database.of(entry, catalog.file_sets[entry.path]) for entry in manifest.databases}
         self.has_generations |= any(database.generation != OLD_GENERATION for database in databases.values())
+        for database in databases.values():
+            database.continues_epochs = True
         schema.next_created = manifest.next_created
         with self.lock:
             self.schema, self.databases = schema, databases
@@ -228,6 +230,7 @@ class StoreState:
                 else:
                     self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
                     here.files = files
+                    here.continues_epochs = False
                     # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
                     here.expired = min(here.expired, database.expired)
                     here.device_expiry = here.device_expiry.with_moved(database.device_expiry)

@@ -94,6 +94,11 @@ class StoreFiles(StoreReads):
         return next((damage for path, damage in list(found.items()) if path in self._files), None)
 
     @property
+    def damaged_paths(self) -> frozenset[str]:
+        """The `directory_path` of each file that the store needs, and in which damage was found since the start."""
+        return frozenset(path for path in list(self._place.health.damaged) if path in self._files)
+
+    @property
     def failed_jobs(self) -> FailedJobs:
         return self._place.health.failed_jobs
 
@@ -113,7 +118,10 @@ class StoreFiles(StoreReads):
             # A file that was merged with others meanwhile is missing.
             if path in self._files:
                 self._access.opened.note_damage(path, damage)
+            self._place.health.invalid.discard(path)
         else:
+            if path in self._place.health.damaged:
+                self._place.health.invalid.add(path)
             self._access.opened.note_checked(path)
 
     @property

@@ -20,6 +20,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RECENT_DELETIONS = 128
 """So many deletions are remembered for replicas that have missed them. Every job writes them with the catalog."""
@@ -96,6 +97,19 @@ class StoreHistory:
         """For files that were fetched into another directory."""
         place = StoreDirectory(self._place.disk, directory, self._place.settings)
         return PeriodChecksums(place, self.cache, database, widened)
+
+    def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
+        """The time ranges of a snapshot of this store for which it is no source. Every offer names them."""
+        return tuple(sorted(self.damaged_ranges(manifest)))
+
+    def damaged_ranges(self, manifest: Manifest) -> set[UnknownRange]:
+        health = self._place.health
+        ranges: set[UnknownRange] = set()
+        for file in manifest.files if health.damaged else ():
+            if file.directory_path in health.damaged:
+                cause = UnknownCause.INVALID if file.directory_path in health.invalid else UnknownCause.DECAYED
+                ranges.add(UnknownRange(file.database, file.min_time, file.max_time, cause))
+        return ranges
 
     def present(self, path: str) -> PresentDatabase | None:
         """None if the database is not here. Its files may be removed at any time, unless `pinned` has given it."""

@@ -125,6 +125,9 @@ class StoreJobs(StoreFiles):
         databases = tuple(
             DatabaseToFlush(it.path, it.files, it.frozen, it.take_deleted_spans()) for it in owners.values()
         )
+        epochs = {path: base.epochs.get(path, ()) for path, owner in owners.items() if owner.continues_epochs}
+        for owner in owners.values():
+            owner.continues_epochs = True
         schema_changes: Iterable[Change] = unflushed.journal.changes
         page_files = self._catalog.page_files
         if repaired := self.catalog.damage:
@@ -139,6 +142,7 @@ class StoreJobs(StoreFiles):
                 databases=tuple(database.bare_content() for database in owners.values()),
                 deletions=state.deletions.all(),
                 recent_deletions=recent_deletions(base, state.deletions.all()),
+                epochs=epochs,
                 next_version=base.next_version + 1,
                 next_deletion=state.next_deletion,
                 next_created=state.schema.next_created,
@@ -186,6 +190,7 @@ class StoreJobs(StoreFiles):
         self._state.thaw(unflushed)
         for database in task.databases:
             owners[database.path].deleted_spans += database.deleted_spans
+            owners[database.path].continues_epochs &= database.path in task.base.epochs
         self._is_flush_requested = True
         self.failed_jobs.note([MEMORY], failure.message)
         log.error("flush_failed", directory=self._place.directory, reason=failure.message)

@@ -14,6 +14,7 @@ from iotdb_cluster.errors import DiskNearlyFull, MalformedInput, OutcomeUnknown,
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries import epochs
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
@@ -278,6 +279,7 @@ def test_a_damaged_file_of_checksums_costs_no_copy(change):
 
 
 def test_no_message_grows_with_the_history(monkeypatch):
+    monkeypatch.setattr(epochs, "EPOCHS_MAX", 2)
     monkeypatch.setattr(offered_history, "PAGE_FILES", 3)
     largest = []
     for days in (DAYS, 3 * DAYS):

@@ -10,6 +10,7 @@ import numpy as np
 from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.epochs import Epoch, after_flush
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_flush
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
@@ -40,6 +41,7 @@ from iotdb_cluster.storage.timeseries.schema.file import (
     load_schema,
     write_schema,
 )
+from iotdb_cluster.types.formats import Feature, supports
 
 _COUNTED_FILES_MAX = 1_024
 """A flush counts the deleted rows of so many files of a database, if their indexes are cached. Surveys do the rest."""
@@ -114,9 +116,18 @@ class FlushJob(Job):
             self._access.keep_index(file, index)
         changes = list(task.schema_changes)
         schema, self._next_file = save_changes(self._place, task.base.schema, changes, self._next_file)
-        root = replace(task.base, next_file=self._next_file, schema=schema)
+        root = replace(task.base, next_file=self._next_file, schema=schema, epochs=self._epochs())
         task.catalog = save_catalog(disk, directory, Catalog(root, file_sets, task.page_files))
         self._place.empty_directories.remove(disk, directory, root)
+
+    def _epochs(self) -> dict[str, tuple[Epoch, ...]]:
+        base = self._task.base
+        if not supports(base.format, Feature.UNKNOWN_RANGES):
+            return {}
+        changed = {database.path: list(database.deleted_spans) for database in self._task.databases}
+        for file, _ in self._written:
+            changed[file.database].append((file.min_time, file.max_time))
+        return {path: after_flush(base.epochs.get(path, ()), base.covered.index, changed[path]) for path in changed}
 
     def _flushed(self, database: DatabaseToFlush) -> FileSet:
         """The files of a database after the flush."""

@@ -13,4 +13,6 @@ class FileHealth:
     unchecked: set[str] = field(default_factory=set)
     """Files from before the start whose checksums were not compared since."""
     damaged: dict[str, Corruption] = field(default_factory=dict)
+    invalid: set[str] = field(default_factory=set)
+    """The damaged files whose bytes have agreed with their checksums since. The disk is not to blame for them."""
     failed_jobs: FailedJobs = field(default_factory=FailedJobs)

@@ -9,7 +9,7 @@ Version 3 is the root of a catalog, which only a store's own directory has (`cat
 import base64
 import json
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -20,6 +20,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
+from iotdb_cluster.storage.timeseries.epochs import Epoch
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
@@ -155,6 +156,8 @@ class Manifest:
 
     A replica that has missed one can apply it to its own files, instead of fetching all files that it has changed.
     """
+    epochs: Mapping[str, tuple[Epoch, ...]] = field(default_factory=dict, hash=False)
+    """For each database, when its times have changed. The indexes count only in this group, so no move takes them."""
 
     @property
     def files(self) -> tuple[DataFile, ...]:
@@ -189,6 +192,8 @@ class Manifest:
         }
         if self.recent_deletions and supports(self.format, Feature.PERIOD_CHECKSUMS):
             fixed["recent_deletions"] = [deletion_json(deletion) for deletion in self.recent_deletions]
+        if self.epochs and supports(self.format, Feature.UNKNOWN_RANGES):
+            fixed["epochs"] = dict(sorted(self.epochs.items()))
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
@@ -301,6 +306,7 @@ def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
         version=version,
         format=whole_number(found.get("format", FORMAT_2)),
         recent_deletions=tuple(_deletion(entry, version) for entry in found.get("recent_deletions", ())),
+        epochs={path: tuple(map(_epoch, entries)) for path, entries in dict(found.get("epochs", ())).items()},
     )
 
 
@@ -317,6 +323,11 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     generation = whole_number(found.get("generation", OLD_GENERATION))
     losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
     return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation, losses)
+
+
+def _epoch(entry: list[Any]) -> Epoch:
+    last_index, spans = entry
+    return Epoch(whole_number(last_index), tuple((whole_number(first), whole_number(last)) for first, last in spans))
 
 
 def _loss(digest: Any, spans: Any) -> FileLoss:

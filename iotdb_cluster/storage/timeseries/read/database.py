@@ -45,6 +45,8 @@ class Database:
     losses: tuple[FileLoss, ...] = ()
     deleted_spans: list[Span] = field(default_factory=list)
     """The times in which points were deleted since the last flush began. The next one looks only at their files."""
+    continues_epochs: bool = False
+    """False if it was created, or got files by a move, since the last flush began. Then any time may have changed."""
 
     @classmethod
     def of(cls, content: DatabaseContent, files: FileSet) -> "Database":

@@ -1,0 +1,24 @@
+"""The time ranges for which a replica is no source (docs/internals/storage.md, "Unknown ranges")."""
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated
+
+
+class UnknownCause(IntEnum):
+    DECAYED = 1
+    """A file is missing, or its bytes differ from their checksums."""
+    INVALID = 2
+    """A file has right checksums over wrong content. Its bytes can still be copied."""
+    OUTVOTED = 3
+    """The points may be wrong or incomplete, although all files are usable. So their checksums prove nothing."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class UnknownRange:
+    """A replica cannot vouch for the points of a database from `first` to `last`, even if it has no file there."""
+
+    database: Annotated[str, 1]
+    first: Annotated[int, 2]
+    last: Annotated[int, 3]
+    cause: Annotated[UnknownCause, 4]
