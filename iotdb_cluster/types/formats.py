@@ -150,6 +150,8 @@ class Feature(Enum):
 
     UNKNOWN_RANGES = FORMAT_10, "offers with unknown time ranges, and manifests that tell which times have changed"
 
+    TILES = FORMAT_10, "ranges of series for data files, and history that is ordered by series"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description
