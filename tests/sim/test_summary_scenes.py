@@ -128,6 +128,40 @@ def test_windows_that_summaries_cannot_serve_need_no_scan():
     assert not scans.called
 
 
+SOURCES = {
+    "last_value(v) FROM {}.a": "ends of the range: last_value",
+    "min_time(v), last_value(v) FROM {}.a": "ends of the range: last_value, min_time",
+    "avg(v), first_value(v) FROM {}.a": "ends of the range: first_value; summaries: avg",
+    "avg(v) FROM {}.a WHERE time < 5": "statistics and points: avg",
+    "avg(v) FROM {}.a WHERE v > 5": "points: avg",
+    "avg(v), stddev(v) FROM {}.a": "points: avg, stddev",
+    "avg(v) FROM {}.* ALIGN BY DEVICE": "summaries: avg",
+    "avg(v) FROM {}.a GROUP BY SESSION(5ms)": "points: avg",
+    "avg(v) FROM {}.a GROUP BY ([0, 256), 2ms)": "statistics and points: avg",
+    "avg(v) FROM {}.a GROUP BY ([0, 256), 128ms, 64ms)": "summaries: avg",
+    "avg(v), increase(v) FROM {}.a GROUP BY ([0, 256), 64ms)": "summaries: avg; points: increase",
+    "avg(a.v), last_value(b.v) FROM {} GROUP BY ([0, 256), 64ms)": "statistics and points: avg, last_value",
+}
+
+
+def explained_sources(scene, statement, node):
+    (text,) = scene.attempt(f"EXPLAIN {statement}", node).columns[-1].values
+    return text.decode()
+
+
+def test_explain_names_the_sources_that_a_query_then_reads():
+    scene = SpreadScene().begin()
+    fill(scene)
+    scene.run_ms(2 * IDLE_MS)
+    node = scene.leader(scene.owner(scene.database))
+    for query, expected in SOURCES.items():
+        statement = f"SELECT {query.format(scene.database)}"
+        assert expected == explained_sources(scene, statement, node), statement
+        with patch.object(VisibleSummary, "runs", autospec=True, side_effect=VisibleSummary.runs) as runs:
+            assert scene.attempt(statement, node).columns
+        assert ("summaries" in expected) == runs.called, statement
+
+
 def test_an_old_history_gets_summaries_only_after_the_upgrade():
     scene = SpreadScene()
     for node in scene.nodes:

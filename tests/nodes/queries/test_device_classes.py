@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.query.aggregate import aggregate_scan
+from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.plan import aggregate_planner, by_device, class_binder, planner
 from iotdb_cluster.server.query.plan.binder import Binder
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
@@ -157,7 +157,8 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
             in_batches = outcome(session, statement)
             with monkeypatch.context() as patch:
                 patch.setattr(planner, "device_scopes", lambda *arguments: None)
-                patch.setattr(aggregate_scan, "MANY_SERIES", 1_000)
+                patch.setattr(source_choice, "MANY_SERIES", 1_000)
+                patch.setattr(source_choice, "can_scan", lambda node: False)
                 patch.setattr(aggregate_planner, "can_scan", lambda node: False)
                 expected = outcome(session, statement)
             assert expected == in_batches, (sessions.index(session), statement)

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.protocol.payloads.filters import encode_filter
-from iotdb_cluster.server.query.aggregate import aggregate_scan
+from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.formats import Feature
@@ -59,7 +59,7 @@ def statements(devices):
 def by_points(trio, devices):
     """The answers when all points are pulled, as during an upgrade from a release without aggregates in scans."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(aggregate_scan, "can_scan", lambda node: False)
+        patch.setattr(source_choice, "can_scan", lambda node: False)
         return at_every_node(trio, statements(devices))
 
 

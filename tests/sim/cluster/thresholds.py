@@ -6,7 +6,7 @@ from random import Random
 from unittest.mock import patch
 
 from iotdb_cluster.server.query import result_bytes
-from iotdb_cluster.server.query.aggregate import aggregate_scan
+from iotdb_cluster.server.query.aggregate import source_choice
 from iotdb_cluster.server.query.functions import windows
 from iotdb_cluster.server.query.plan import class_binder, planner
 from iotdb_cluster.server.query.scan import devices, row_scan, series_runs, store_pages
@@ -14,7 +14,7 @@ from iotdb_cluster.storage.columns import runs
 from iotdb_cluster.storage.timeseries.read import chunks
 
 THRESHOLDS = (
-    (aggregate_scan, "MANY_SERIES"),
+    (source_choice, "MANY_SERIES"),
     (class_binder, "MANY_MATCHES"),
     (store_pages, "MANY_DEVICES"),
     (chunks, "FEW_RANGES"),

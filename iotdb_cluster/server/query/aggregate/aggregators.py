@@ -107,6 +107,10 @@ class SeriesAggregator:
         return rows.columns[0].present(rows.times) or None
 
 
+def needs_only_last_point(functions: frozenset[Function], condition: Filter | None, windows: Windows | None) -> bool:
+    return windows is None and functions <= LAST_FUNCTIONS and (condition is None or is_time_range(condition))
+
+
 def stored_aggregator(
     series: WindowsOfSeries,
     position: int,
@@ -119,7 +123,7 @@ def stored_aggregator(
     data_type, condition = series.data_type, series.condition
 
     def begin() -> SeriesReader | RowStream:
-        if windows or not series.functions <= LAST_FUNCTIONS or (condition and not is_time_range(condition)):
+        if not needs_only_last_point(series.functions, condition, windows):
             return read(condition)
         point = last_point(*time_bounds(condition))
         times, values = ([point[0]], [point[1]]) if point else ([], [])

@@ -8,16 +8,10 @@ from itertools import groupby, islice, product, repeat
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.server.query.aggregate.aggregate_scan import (
-    aggregator_of,
-    can_scan,
-    can_scan_aggregates,
-    class_aggregator,
-    has_many_series,
-)
+from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of, class_aggregator
 from iotdb_cluster.server.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan, has_many_series, uses_partial_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.server.query.functions.aggregates import arguments_of
 from iotdb_cluster.server.query.functions.calendar import Calendar
@@ -148,8 +142,7 @@ class AggregatePlanner:
             blocks = grid.blocks(len(scope.aggregates))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
-        has_readers = scope.stored is not None and not grid.overlaps
-        if plan is not None and (has_readers or self._can_scan(plan, condition)):
+        if plan is not None and uses_partial_aggregates(self._sources.node, plan, condition, grid):
             aggregators = self._aggregators(grid)
             return combine_aggregates(
                 aggregators, plan, condition, grid, scope.rules, self._context, shows_last=self._shows_last
@@ -161,9 +154,6 @@ class AggregatePlanner:
             for block in grid.blocks(len(scope.aggregates))
         )
         return Computed(_types_of(scope), steps)
-
-    def _can_scan(self, plan: AggregatePlan, condition: Predicate | None) -> bool:
-        return can_scan(self._sources.node) and can_scan_aggregates(plan, condition)
 
     def _aggregators(self, grid: Grid) -> AggregatorFor:
         if self._merged is None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan, can_scan_aggregates
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan, can_scan_aggregates
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, STANDARD
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.weighted import WEIGHTED

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan, has_many_series
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan, has_many_series
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS, BLOCK_WINDOWS

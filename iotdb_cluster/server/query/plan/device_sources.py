@@ -6,9 +6,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan_aggregates, class_aggregator
+from iotdb_cluster.server.query.aggregate.aggregate_scan import class_aggregator
 from iotdb_cluster.server.query.aggregate.operators import aggregate_batch, results_of
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan_aggregates
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups

@@ -1,16 +1,26 @@
-"""EXPLAIN (extension): a row for each data group that a SELECT reads, with its node and the amount of data."""
+"""EXPLAIN (extension): a row for each data group that a SELECT reads, with its node, its data and its sources."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import astuple
-from itertools import chain
+from itertools import chain, islice, product
 
 from iotdb_cluster.pending import gather
+from iotdb_cluster.server.query.aggregate.source_choice import (
+    ReadPath,
+    SourceChoice,
+    can_scan_aggregates,
+    uses_partial_aggregates,
+)
 from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.server.query.fragments.service import extent_of_reads
+from iotdb_cluster.server.query.functions.calendar import Calendar
+from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner
+from iotdb_cluster.server.query.plan.device_scopes import device_scopes
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
 from iotdb_cluster.server.query.remote.calls import ExtentRequest, Read
+from iotdb_cluster.server.query.scan.aggregate_source import AggregateSource
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.types.identity import GroupId
@@ -23,8 +33,15 @@ COLUMNS = (
     ("files", DataType.INT32),
     ("rows in files", DataType.INT64),
     ("rows in memory", DataType.INT64),
+    ("aggregates from", DataType.TEXT),
 )
 """`read at` is the data address of the member that is read."""
+
+_MOST_GRIDS = 16
+"""Months, and days in a time zone, are computed in runs of equal windows. Later runs repeat the first ones."""
+
+_Origin = tuple[GroupId, str, AggregateSource]
+"""The name of a function, and its source in a data group."""
 
 
 async def explain(bound: BoundQuery, sources: Sources) -> Answer:
@@ -40,14 +57,53 @@ async def explain(bound: BoundQuery, sources: Sources) -> Answer:
         bounds = time_bounds(PointFilters(all_of(times, bound.scopes[0].pushed[0])).of(0))
         for run in chain.from_iterable(bound.runs):
             reads.setdefault(run.group, set()).update((path, *bounds) for path in run.paths)
-    return table_answer(COLUMNS, await gather([_row(group, sorted(reads[group]), sources) for group in sorted(reads)]))
+    origins = set(_origins(bound, sources, calendar))
+    rows = [_row(group, sorted(reads[group]), origins, sources) for group in sorted(reads)]
+    return table_answer(COLUMNS, await gather(rows))
 
 
-async def _row(group: GroupId, reads: Sequence[Read], sources: Sources) -> Sequence[Cell]:
+def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> Iterator[_Origin]:
+    if bound.query.last:
+        return
+    grids = [Grid(1)] if calendar is None else list(islice(calendar.grids(range(calendar.count)), _MOST_GRIDS))
+    has_groups_of_rows = calendar is None and bound.query.grouping is not None
+    is_batched = device_scopes(sources.finder, bound, bound.scopes) is not None
+    for scope, grid in product(bound.scopes, grids):
+        sources.context.check()
+        for series, formula in scope.weighted.values():
+            yield series.group, formula.function, AggregateSource.POINTS
+        others = scope.unweighted
+        if others is None:
+            continue
+        plan = others.pushed_calls
+        condition = all_of(bound.times, others.pushed[0])
+        if has_groups_of_rows or plan is None or not uses_partial_aggregates(sources.node, plan, condition, grid):
+            groups = {series.group for series in others.series}
+            yield from product(groups, {call.name for call in others.aggregates}, [AggregateSource.POINTS])
+            continue
+        choice = SourceChoice(sources, plan, condition, grid)
+        for group in plan.groups:
+            path = ReadPath.SCAN if is_batched and can_scan_aggregates(plan, condition) else choice.path_of(group)
+            yield from ((group, function, source) for function, source in choice.sources_of(group, path))
+
+
+def _origins_text(group: GroupId, origins: Collection[_Origin], *, is_local: bool) -> str | None:
+    """For example "summaries: avg, count; points: increase". None without aggregates."""
+    parts = []
+    for source in AggregateSource:
+        if names := sorted(name for in_group, name, used in origins if in_group == group and used is source):
+            # Only a member of the group knows whether it has summaries of the range.
+            doubt = "" if is_local or source is not AggregateSource.SUMMARIES else ", if that node has some"
+            parts.append(f"{source}{doubt}: {', '.join(names)}")
+    return "; ".join(parts) or None
+
+
+async def _row(group: GroupId, reads: Sequence[Read], origins: Collection[_Origin], sources: Sources) -> Sequence[Cell]:
     node, member = sources.node, sources.members.find(group)
     if member is not None:
         asked, found = node.context.me, extent_of_reads(member.store, reads)
     else:
         request = ExtentRequest(group, sources.context.consistency, 0, reads)
         asked, found = await node.ask_remote_member(node.calls.extent, request, sources.context)
-    return str(group), f"{asked.ip}:{asked.data_port}", len({path for path, _, _ in reads}), *astuple(found)
+    text = _origins_text(group, origins, is_local=member is not None)
+    return str(group), f"{asked.ip}:{asked.data_port}", len({path for path, _, _ in reads}), *astuple(found), text

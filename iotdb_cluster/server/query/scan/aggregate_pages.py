@@ -11,10 +11,18 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable, partials_for
-from iotdb_cluster.server.query.scan.hourly import hours_have
+from iotdb_cluster.server.query.scan.aggregate_source import (
+    END_VALUES,
+    OF_NEWEST,
+    OF_OLDEST,
+    AggregateSource,
+    ColumnFunctions,
+    cheapest_source,
+    without_end_values,
+)
+from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
-from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator, windows_suit_hours
+from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.device_pages import DevicePage
@@ -51,11 +59,6 @@ _EMPTY_BINS_PER_ROW = 4
 _LEAST_SUMMARY_HOURS = 256
 """A page from summaries takes only so many groups that it has room for these hours. It unpacks whole summaries."""
 
-_OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})
-_OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
-_EDGE_VALUES = frozenset({PartialFunction.FIRST, PartialFunction.LAST})
-
-_Functions = Mapping[ColumnKey, AbstractSet[PartialFunction]]
 _Tables = Mapping[ColumnKey, GroupTable]
 
 
@@ -69,20 +72,7 @@ def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: Pag
         return fitting_page(_PageAggregator(scan, aggregation, pages).page, limits)
 
 
-def suits_summaries(functions: _Functions, width: int, origin: int, hour: int) -> bool:
-    """True if summaries can serve these functions in the windows of an `Aggregation`."""
-    if not width:
-        functions = _without_edge_values(functions)
-    has_all = all(hours_have(key[1], list(partials_for(wanted))) for key, wanted in functions.items())
-    return has_all and windows_suit_hours(width, origin, hour)
-
-
-def _without_edge_values(functions: _Functions) -> _Functions:
-    """Summaries lack first and last values. Without windows, a search from each end finds them."""
-    return {key: wanted - _EDGE_VALUES for key, wanted in functions.items()}
-
-
-def _tables_for(functions: _Functions, bins: Bins) -> dict[ColumnKey, GroupTable]:
+def _tables_for(functions: ColumnFunctions, bins: Bins) -> dict[ColumnKey, GroupTable]:
     return {key: GroupTable(key, wanted, bins) for key, wanted in functions.items()}
 
 
@@ -116,16 +106,27 @@ class _PageAggregator:
 
     def page(self, limits: PageLimits) -> DevicePage:
         most_bins = max(1, limits.cells // self._row_cells)
-        functions = set[PartialFunction]().union(*self._functions.values())
-        is_one_page = not self._aggregation.width and len(self._group_starts) <= most_bins
-        if is_one_page and functions <= _OF_NEWEST | _OF_OLDEST:
-            page = self._page_of_edges(limits, functions)
-        else:
+        source = self._source()
+        if source is AggregateSource.ENDS:
+            page = self._page_of_edges(limits, most_bins)
+        elif source is AggregateSource.SUMMARIES:
             page = self._page_of_summaries(limits, most_bins) or self._page_of_stretch(limits, most_bins)
+        else:
+            page = self._page_of_stretch(limits, most_bins)
         text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
         if len(page.times) > 1 and text_bytes > limits.text_bytes:
             raise TextsTooLong(len(page.times) * self._row_cells)
         return page
+
+    def _source(self) -> AggregateSource:
+        timeline = self._reader.timeline
+        hour = hour_length(timeline.files.settings) if timeline.is_long(self._scan.first, self._scan.last) else None
+        width, origin = self._aggregation.width, self._aggregation.origin
+        return cheapest_source(self._functions, width, origin, hour, tests_values=self._filter is not None)
+
+    def _devices_in(self, group_count: int) -> int:
+        """The number of devices in the first groups."""
+        return int(np.append(self._group_starts, len(self._scan.devices))[group_count])
 
     def _parts(self, stretch: Stretch, places: Positions | None = None) -> Positions:
         parts = self._reader.parts(*stretch, places=places)
@@ -161,12 +162,13 @@ class _PageAggregator:
 
     # ---- from the ends of the range
 
-    def _page_of_edges(self, limits: PageLimits, functions: AbstractSet[PartialFunction]) -> DevicePage:
-        bins = Bins(self._group_of, len(self._group_starts), 1)
+    def _page_of_edges(self, limits: PageLimits, most_bins: int) -> DevicePage:
+        bins = Bins(self._group_of, min(len(self._group_starts), most_bins), 1)
+        functions = set[PartialFunction]().union(*self._functions.values())
         # Without any function, the newest end tells which groups have rows.
-        ends = [of_end for of_end in (_OF_NEWEST, _OF_OLDEST) if of_end & functions] or [_OF_NEWEST]
+        ends = [of_end for of_end in (OF_NEWEST, OF_OLDEST) if of_end & functions] or [OF_NEWEST]
         sources = [self._search_edge(of_end, bins, self._scan.last, limits) for of_end in ends]
-        return self._page_of(sources, bins, _Extent(len(self._scan.devices), Grid(1)))
+        return self._page_of(sources, bins, _Extent(self._devices_in(bins.group_count), Grid(1)))
 
     def _search_edge(self, of_end: AbstractSet[PartialFunction], bins: Bins, last: int, limits: PageLimits) -> _Tables:
         """Compute some functions of one end of the times up to `last`.
@@ -181,7 +183,7 @@ class _PageAggregator:
         is_in_page = self._group_of < bins.group_count
         lacking = {key: np.array([key in kind for kind in kinds])[kind_of] & is_in_page for key in tables}
         spans = self._reader.spans(
-            self._scan.first, last, lambda: self._series_of(lacking), newest_first=of_end <= _OF_NEWEST
+            self._scan.first, last, lambda: self._series_of(lacking), newest_first=of_end <= OF_NEWEST
         )
         for span in spans:
             self._pages.check()
@@ -209,20 +211,9 @@ class _PageAggregator:
         None if they cannot help, if they lack the digits for an exact sum, or if the page would lie within a long gap.
         A damaged summary is left out.
         """
-        if not self._suits_summaries():
-            return None
         while True:
             with suppress(SummaryUnusable):
                 return self._summarized_page(limits, most_bins)
-
-    def _suits_summaries(self) -> bool:
-        timeline, aggregation = self._reader.timeline, self._aggregation
-        hour = hour_length(timeline.files.settings)
-        return (
-            self._filter is None
-            and timeline.is_long(self._scan.first, self._scan.last)
-            and suits_summaries(self._functions, aggregation.width, aggregation.origin, hour)
-        )
 
     def _summarized_page(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
         reader = self._reader
@@ -237,7 +228,7 @@ class _PageAggregator:
             # The page may turn out to be useless, so it must not cost more than the one that replaces it.
             last = min(last, summaries[0].index.last)
         bins = Bins(self._group_of, group_count, grid.count)
-        tables = _tables_for(_without_edge_values(self._functions), bins)
+        tables = _tables_for(without_end_values(self._functions), bins)
         places = np.flatnonzero(self._group_of < group_count)
 
         def add_files(stretch: Stretch) -> None:
@@ -249,9 +240,9 @@ class _PageAggregator:
         last = SummaryAggregator(summarized, tables, grid, add_files).fill()
         if any(table.may_have_rounded for table in tables.values()):
             return None
-        device_count = int(np.append(self._group_starts, len(self._scan.devices))[group_count])
+        device_count = self._devices_in(group_count)
         has_more = last < self._scan.last and reader.first_stored_time(last + 1, self._scan.last) is not None
-        edge_values = sorted(_EDGE_VALUES.intersection(each.function for each in self._partials))
+        edge_values = sorted(END_VALUES.intersection(each.function for each in self._partials))
         edges = [self._search_edge({function}, bins, last, limits) for function in edge_values]
         page = self._page_of([tables, *edges], bins, _Extent(device_count, grid, last + 1 if has_more else None))
         # A point of a wrong clock can lie countless windows before the next row of its block or file. Only the rows

@@ -20,6 +20,7 @@ from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
@@ -172,7 +173,9 @@ class Sources:
         return found
 
     def summary_hour(self, series: KnownSeries, first: int, last: int) -> int | None:
-        """The length of an hour in the summaries of this node. None if they cannot answer for a series in a range."""
+        """The length of an hour in the summaries. None if this node knows that none answer for a series in a range."""
+        if not self.is_local(series.group):
+            return hour_length(StoreSettings(precision=self.context.precision))
         store = self._member(series.group).store
         device = split_series(series.path)[0]
         readers = store.open_devices([device], 1) if store.has_summaries(device, first, last) else []

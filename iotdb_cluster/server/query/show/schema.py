@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan
+from iotdb_cluster.server.query.aggregate.source_choice import can_scan
 from iotdb_cluster.server.query.answer import Answer, rows_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts

@@ -18,15 +18,7 @@ from iotdb_cluster.storage.timeseries.summaries.format import as_values
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
 from iotdb_cluster.types.schema import DataType
 
-_LEAST_UNALIGNED_HOURS = 8
-"""Each border within an hour needs the files of that hour. With shorter windows, that would be most files."""
-
 _SIZE_OF_A_BATCH = 4 * BATCH_RUNS
-
-
-def windows_suit_hours(width: int, origin: int, hour: int) -> bool:
-    """True if most hours lie within one window. A `width` of 0 stands for one window with all times."""
-    return not width or not (width % hour or origin % hour) or width >= _LEAST_UNALIGNED_HOURS * hour
 
 
 class Answer(NamedTuple):

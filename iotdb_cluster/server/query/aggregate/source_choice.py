@@ -1,0 +1,138 @@
+"""Chooses how each aggregate is computed, and from what (docs/internals/reads.md, "Sources of aggregates").
+
+The operators carry this choice out, and EXPLAIN shows it.
+"""
+
+from collections.abc import Iterator
+from enum import Enum, auto
+
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
+from iotdb_cluster.server.query.aggregate.aggregators import needs_only_last_point
+from iotdb_cluster.server.query.aggregate.scan_aggregator import pane_width
+from iotdb_cluster.server.query.aggregate.scan_plan import partial_functions
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.predicates import PointFilters, Predicate, tested_positions, time_range
+from iotdb_cluster.server.query.scan.aggregate_source import END_VALUES, AggregateSource, cheapest_source
+from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
+from iotdb_cluster.types.devices import SCAN_MAX_TESTS, PartialFunction
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import split_series
+
+MANY_SERIES = 6
+"""A scan has a fixed cost. So fewer series are read one by one."""
+
+_MOST_SPANS = 64
+"""Each time range of a condition needs a scan of its own."""
+
+
+class ReadPath(Enum):
+    """What computes the partial aggregates of one data group."""
+
+    READERS = auto()
+    """Each series has a reader in a store of this node."""
+    SCAN = auto()
+    """A member of the group aggregates all series together."""
+    ROWS = auto()
+    """The points of each series travel to this node as rows."""
+
+
+def has_many_series(count: int) -> bool:
+    return count >= MANY_SERIES
+
+
+def can_scan(node: NodeParts) -> bool:
+    """False during an upgrade from a release whose scans have no conditions and no aggregates."""
+    return supports(node.cluster.state.format, Feature.SCAN_CLAUSES)
+
+
+def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spare_tests: int = 1) -> bool:
+    """True if scans can test the whole condition. `results_of` needs the spare test to leave out NaN."""
+    tested = tested_positions(condition)
+    if tested and len({split_series(plan.series[at].path)[0] for at in tested.union(plan.wanted)}) > 1:
+        return False
+    scanned = scan_condition(condition, plan.series)
+    is_short = len(scanned.spans) <= _MOST_SPANS and scanned.test_count + spare_tests <= SCAN_MAX_TESTS
+    return scanned.is_whole and is_short
+
+
+def uses_partial_aggregates(node: NodeParts, plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> bool:
+    """True if a `SourceChoice` applies. Otherwise one pass over the rows feeds all functions.
+
+    Series by series, windows cannot overlap, and a condition on values would be tested once for each series.
+    """
+    needs_scan = grid.overlaps or (len(plan.wanted) > 1 and bool(tested_positions(condition)))
+    return not needs_scan or (can_scan(node) and can_scan_aggregates(plan, condition))
+
+
+class SourceChoice:
+    """The read path and the sources of a plan in each data group, for the points at which a condition is true."""
+
+    def __init__(self, sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> None:
+        self._sources = sources
+        self._plan = plan
+        self._grid = grid
+        self.condition = condition if grid.windows is None else time_range(grid.first, grid.last, condition)
+        self.filters = PointFilters(self.condition)
+        self.suits_readers = self.filters.are_enough(len(plan.series)) and not grid.overlaps
+        """True if each series could be read alone, on a node that has it."""
+
+    def path_of(self, group: GroupId) -> ReadPath:
+        has_readers = self.suits_readers and self._sources.is_local(group)
+        if has_readers and not self._gains_from_scan(group):
+            return ReadPath.READERS
+        if can_scan(self._sources.node) and can_scan_aggregates(self._plan, self.condition, spare_tests=0):
+            return ReadPath.SCAN
+        return ReadPath.READERS if has_readers else ReadPath.ROWS
+
+    def sources_of(self, group: GroupId, path: ReadPath) -> Iterator[tuple[Function, AggregateSource]]:
+        """The source for each call and series of a data group."""
+        source = self._source_of_scan(group) if path is ReadPath.SCAN else AggregateSource.POINTS
+        for function, positions, _ in self._plan.calls:
+            for position in positions:
+                if self._plan.series[position].group != group:
+                    continue
+                if path is ReadPath.READERS:
+                    yield function, self._source_of_reader(position)
+                elif source is AggregateSource.SUMMARIES and partial_functions([function]) & END_VALUES:
+                    yield function, AggregateSource.ENDS
+                else:
+                    yield function, source
+
+    def _gains_from_scan(self, group: GroupId) -> bool:
+        """Only scans use summaries, and search both ends. A reader finds a last point faster, and skips by values."""
+        positions = self._plan.groups[group]
+        if has_many_series(len(positions)):
+            return True
+        if AggregateSource.STATISTICS not in map(self._source_of_reader, positions):
+            return False
+        if self._grid.windows is not None and self._summary_hour(group) is None:
+            return False  # The ends of one short window are not worth a scan.
+        return self._source_of_scan(group) is not AggregateSource.STATISTICS
+
+    def _source_of_reader(self, position: int) -> AggregateSource:
+        condition = self.filters.of(position)
+        if needs_only_last_point(self._plan.wanted[position], condition, self._grid.windows):
+            return AggregateSource.ENDS
+        return AggregateSource.STATISTICS if condition is None or is_time_range(condition) else AggregateSource.POINTS
+
+    def _source_of_scan(self, group: GroupId) -> AggregateSource:
+        functions: dict[ColumnKey, set[PartialFunction]] = {}
+        for series in self._plan.wanted_at(self._plan.groups[group]):
+            functions.setdefault(series.key, set()).update(partial_functions(series.functions))
+        width = pane_width(self._grid)
+        tests_values = bool(tested_positions(self.condition))
+        return cheapest_source(functions, width, self._grid.first, self._summary_hour(group), tests_values=tests_values)
+
+    def _summary_hour(self, group: GroupId) -> int | None:
+        """As `Sources.summary_hour`, for any series of a data group."""
+        hours = (
+            self._sources.summary_hour(self._plan.series[position], *time_bounds(self.filters.of(position)))
+            for position in self._plan.groups[group]
+        )
+        return next(filter(None, hours), None)
