@@ -1,6 +1,7 @@
-"""Writes the figures in `bench/results/` into the marked tables of two pages.
+"""Writes the figures in `bench/results/` into the marked tables of three pages.
 
-`docs/performance.md` is for users, and `docs/internals/benchmarks.md` has the guards against regressions.
+`docs/performance.md` is for users, and `docs/internals/figures.md` adds to it.
+`docs/internals/benchmarks.md` has the guards against regressions.
 A page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
 No table gets a column for an earlier release. The summary repeats cells of these tables.
 """
@@ -16,7 +17,7 @@ from bench.summary import HEADLINES, Headline
 
 RESULTS = Path(__file__).parent / "results"
 DOCS = Path(__file__).parents[1] / "docs"
-PAGES = (DOCS / "performance.md", DOCS / "internals" / "benchmarks.md")
+PAGES = (DOCS / "performance.md", DOCS / "internals" / "figures.md", DOCS / "internals" / "benchmarks.md")
 MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)(?=<!-- end -->)", re.DOTALL)
 SUMMARY = re.compile(r"(?P<mark><!-- summary -->\n).*?(?=<!-- end -->)", re.DOTALL)
 EARLIER_RELEASE = re.compile(r"\d+ nodes? of .+")

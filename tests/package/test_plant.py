@@ -72,7 +72,7 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
 def install(machine, package):
     ports, units = machine.shell("ss -Hlntu"), machine.shell("find /etc/systemd")
     machine.receive(package)
-    assert "nothing was started" in machine.follow("deploy.md", "On each machine: install")
+    assert "nothing was started" in machine.follow("guide/set-up.md", "On each machine: install")
     assert (ports, units) == (machine.shell("ss -Hlntu"), machine.shell("find /etc/systemd"))
     assert "" == machine.shell("systemctl list-units --no-legend 'iotdb-*'")
     assert "iotdb 750\n" == machine.shell("rm ./*.deb; stat -c '%U %a' /var/lib/iotdb-cluster")
@@ -80,31 +80,32 @@ def install(machine, package):
 
 def set_up_nodes(nodes):
     first, *others = nodes
-    (password,) = re.findall(r"the password of root is (\w+)", first.follow("deploy.md", "On the first machine"))
+    (password,) = re.findall(r"the password of root is (\w+)", first.follow("guide/set-up.md", "On the first machine"))
     # `init` has written the package's own units.
     first.shell('cd 10.0.0.2; for unit in iotdb-*; do cmp "$unit" "/lib/systemd/system/$unit"; done')
     for node in others:
         node.receive(first.home / node.address, to="iotdb")
-        node.follow("deploy.md", "On each other machine")
+        node.follow("guide/set-up.md", "On each other machine")
     for node in nodes:
         node.words["PRINTED_PASSWORD"] = password
-        node.follow("deploy.md", "On any machine: check")
+        node.follow("guide/set-up.md", "On any machine: check")
+        node.follow("guide/set-up.md", "On each machine: set the cluster's id")
 
 
 def set_up_subscriber_and_backup(first, server):
-    server.follow("mqtt.md", "The broker")
-    first.follow("mqtt.md", "The subscriber")
+    server.follow("guide/write.md", "The broker")
+    first.follow("guide/write.md", "The subscriber")
     wait_until(lambda: "broker_subscribed" in first.shell(f"journalctl -u {SUBSCRIBER}"), "the subscriber is ready")
-    first.follow("mqtt.md", "A first reading")
+    first.follow("guide/write.md", "A first reading")
     first.shell("mkdir /mnt/backups /mnt/copy")
-    first.follow("backup.md", "Every night")
+    first.follow("guide/set-up.md", "A backup every night")
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
     assert "04:30:00" in first.shell("systemctl list-timers iotdb-backup.timer")
 
 
 def set_up_pipe(first, server):
     server.words["10.0.0.1 10.0.0.2 10.0.0.3"] = server.address
-    (password,) = re.findall(r"the password of root is (\w+)", server.follow("deploy.md", "On the first machine"))
+    (password,) = re.findall(r"the password of root is (\w+)", server.follow("guide/set-up.md", "On the first machine"))
     server.exported["IOTDB_PASSWORD"] = password
     wait_until(lambda: 0 == server.attempt("iotdb-cluster status --check").returncode, "the single node serves")
     server.shell("iotdb-cluster sql", grants("station_ulm", "a-long-password", "WRITE ON root.ulm.**"))
@@ -161,7 +162,7 @@ def back_up_with_mistakes(machine):
 def upgrade(node, package):
     pid = node.pid_of(NODE)
     node.receive(package)
-    assert "still runs its old release" in node.follow("upgrade.md", "Install the package")
+    assert "still runs its old release" in node.follow("guide/maintain.md", "Install the package")
 
     # The old node goes on. The processes that it starts from now on have its release, and work.
     node.shell(f"kill $(cat /proc/{pid}/task/*/children)")
@@ -172,7 +173,7 @@ def upgrade(node, package):
     wait_until(lambda: "[[42]]" in node.attempt(query).stdout, "a new gateway and a new SQL process answer")
     assert (pid, ["1", "1", "1"]) == (node.pid_of(NODE), revisions_in(node, NODE))
 
-    node.follow("upgrade.md", "Restart the node")
+    node.follow("guide/maintain.md", "Restart the node")
     assert {"2"} == set(revisions_in(node, NODE))
     assert set(revisions_in(node, SUBSCRIBER)) <= {"2"}
 
@@ -206,7 +207,7 @@ def purge_and_install_again(machine, package):
             assert 0 == machine.pid_of(NODE)
         assert "" == machine.shell("find /usr /etc/systemd /etc/apt -name '*iotdb*'")
         machine.receive(package)
-        assert RELOAD_LATER in machine.follow("deploy.md", "On each machine: install")
+        assert RELOAD_LATER in machine.follow("guide/set-up.md", "On each machine: install")
     machine.shell("systemctl daemon-reload")
     # The scripts find the configuration and the Python of the package.
     machine.shell("runuser -u iotdb -- /usr/share/iotdb-cluster/sbin/start-node.sh -d")

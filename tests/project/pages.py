@@ -32,7 +32,8 @@ from tests.apps.standard_sql.engine.grafana import without_macros
 from tests.nodes.rig import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
-MANUAL = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
+GUIDE = sorted((PROJECT / "docs" / "guide").glob("*.md"))
+MANUAL = [PROJECT / "README.md", *GUIDE, *sorted((PROJECT / "docs").glob("*.md"))]
 INTERNALS = sorted((PROJECT / "docs" / "internals").rglob("*.md"))
 
 NODE = "127.0.0.1:55560"

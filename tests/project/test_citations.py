@@ -14,6 +14,31 @@ _HEADING = r'"(?P<heading>[A-Z][^"]*)"'
 CITATION_FORMS = (re.compile(rf"{_PAGE}(?:, {_HEADING})?"), re.compile(rf"{_HEADING} in {_PAGE}"))
 WITHOUT_PAGE = re.compile(r'\bdesign[:,] "[A-Z][^"]*"|"[A-Z][^"]*" (?:of|in) the design\b')
 
+QUOTED_BY_RELEASES = {
+    "analyse.md": ["Keep expired points"],
+    "compatibility.md": ["Moving from IoTDB"],
+    "configuration.md": ["If an address changes"],
+    "corrections.md": ["Change a type", "Correct a factor", "Remove values", "Rename or move a device"],
+    "deploy.md": ["Adding or replacing a machine", "If an address changes", "With systemd"],
+    "failures.md": ["A full disk", "Too many series"],
+    "nodes.md": ["If a change runs out of room"],
+    "older-releases.md": ["Dropping a database"],
+    "operate.md": ["A full disk", "If a change runs out of room", "Too many series"],
+    "pipes.md": ["A series is left out", "No loss is silent", "Other tag keys"],
+    "platforms.md": ["Processors"],
+    "recovery.md": [
+        "A second cluster",
+        "A volume that was not mounted",
+        "After the loss of a majority",
+        "Clones",
+        "The files of an earlier node",
+    ],
+    "security.md": ["Switching a running cluster"],
+    "sql.md": ["Time-weighted aggregates"],
+    "thrift.md": ["The secret and TLS"],
+}
+"""The headings that released messages quote. A user of an earlier release may read today's manual."""
+
 
 class Citation(NamedTuple):
     page: str
@@ -54,6 +79,13 @@ def test_each_citation_names_a_page_and_a_heading_that_exist(texts):
     assert [] == [(path, citation) for path, citation in cited if not leads_somewhere(citation)]
 
 
+@pytest.mark.parametrize("name", QUOTED_BY_RELEASES)
+def test_a_page_has_each_heading_that_a_release_quotes_or_a_link_of_that_name(name):
+    page = PROJECT / "docs" / name
+    links = re.findall(r"\[([^]]*)\]\(", page.read_text())
+    assert set() == set(QUOTED_BY_RELEASES[name]) - {*headings_of(page), *links}
+
+
 def test_no_rule_is_cited_without_its_page(texts):
     assert [] == [
         (path, found) for path, text in texts.items() if "design" in text for found in WITHOUT_PAGE.findall(text)
@@ -82,6 +114,7 @@ def test_a_wrong_citation_is_found(comment):
 
 
 def test_the_life_of_a_node_names_tests_that_exist():
-    named = re.findall(r"`(test_\w+)` in \[\S+\]\(\.\./(\S+)\)", (PROJECT / "docs/thrift.md").read_text())
+    page = (PROJECT / "docs/internals/life-cycle.md").read_text()
+    named = re.findall(r"`(test_\w+)` in \[\S+\]\(\.\./\.\./(\S+)\)", page)
     assert named
     assert [] == [name for name, file in named if f"def {name}(" not in (PROJECT / file).read_text()]

@@ -12,7 +12,7 @@ from bench.page import as_page
 from iotdb_cluster.apps.gateway.series_metrics import _SeriesCollector
 from iotdb_cluster.settings import Settings
 from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
-from tests.project.pages import INTERNALS, MANUAL, PROJECT, blocks_in
+from tests.project.pages import GUIDE, INTERNALS, MANUAL, PROJECT, blocks_in
 
 PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS]
 REFERENCE = PROJECT / "docs" / "reference.md"
@@ -29,10 +29,30 @@ def test_the_patterns_find_something_to_check(pattern):
     assert sum(bool(pattern.search(page.read_text())) for page in MANUAL) > 1
 
 
-def test_the_readme_lists_every_page():
-    readme = MANUAL[0].read_text()
-    table = readme.partition("\n## Manual\n")[2]
-    assert [] == [page.name for page in MANUAL if page.name != "README.md" and f"](docs/{page.name})" not in table]
+def prose_of(page):
+    return re.sub(r"```.*?```|`[^`\n]*`", "", page.read_text(), flags=re.DOTALL)
+
+
+def linked_from(page):
+    return {page.parent / target for target, anchor in LINK.findall(prose_of(page)) if not anchor}
+
+
+def test_the_readme_lists_the_guide():
+    assert GUIDE
+    assert set() == set(GUIDE) - linked_from(PROJECT / "README.md")
+
+
+def test_the_index_lists_every_page():
+    pages = {page for page in MANUAL if page.name != "README.md"}
+    assert set() == pages - linked_from(PROJECT / "docs" / "README.md")
+
+
+@pytest.mark.parametrize("page", GUIDE, ids=lambda page: page.name)
+def test_the_guide_needs_no_term_of_the_glossary(page):
+    terms = re.findall(r"(?m)^\| \*\*(.*?)\*\*", (PROJECT / "docs" / "glossary.md").read_text())
+    assert "manifest" in terms
+    prose = LINK.sub("]", prose_of(page)).lower()
+    assert [] == [term for term in terms if re.search(rf"\b{term}(e?s)?\b", prose)]
 
 
 @pytest.fixture(scope="module")
@@ -72,8 +92,7 @@ def test_a_page_shows_the_recorded_figures(page):
 
 @each_page
 def test_links_lead_somewhere(page):
-    prose = re.sub(r"```.*?```|`[^`\n]*`", "", page.read_text(), flags=re.DOTALL)
-    for target, anchor in LINK.findall(prose):
+    for target, anchor in LINK.findall(prose_of(page)):
         file = page.parent / target if target else page
         assert file.exists(), target
         if anchor:

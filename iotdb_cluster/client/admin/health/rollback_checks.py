@@ -1,4 +1,4 @@
-"""Problems after all machines were put back to snapshots (docs/recovery.md, "All machines go back")."""
+"""Problems after all machines were put back to snapshots (docs/vm-snapshots.md, "All machines go back")."""
 
 from collections.abc import Iterator
 
