@@ -1,15 +1,17 @@
-"""Sends a follower the entries that the log has dropped, from the archive. A snapshot is the last resort."""
+"""Sends a follower the entries that the log has dropped, from the archive, unless a snapshot is cheaper."""
 
 from dataclasses import dataclass
 from functools import partial
 
 import structlog
 
+from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
+from iotdb_cluster.cluster.datagroup.way_back import Way, WayChooser
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Verdict
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.logstore.archive import ArchiveFile, EntryRun, LogArchive
+from iotdb_cluster.storage.logstore.archive import ArchiveFile, EntryRun
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Node, Term
 
 log = structlog.get_logger()
@@ -34,10 +36,12 @@ class ArchiveSender:
     All methods but `_read` are called in a turn.
     """
 
-    def __init__(self, member: Member, archive: LogArchive, snapshot_sender: SnapshotSender) -> None:
+    def __init__(self, member: Member, keeper: LogKeeper, snapshot_sender: SnapshotSender) -> None:
         self._context = member.context
         self._member = member
-        self._archive = archive
+        self._keeper = keeper
+        self._archive = keeper.archive
+        self._ways = WayChooser(member, snapshot_sender)
         self._snapshots = snapshot_sender
         self._failed: set[Node] = set()
         """The followers that have not taken their last append."""
@@ -49,10 +53,21 @@ class ArchiveSender:
         # A full follower refuses inserts. After deletions, it may have room for a snapshot.
         lacks_room = to in self._failed and self._member.room.is_full(to.identifier)
         self._failed.discard(to)
-        if progress is None or lacks_room or not self._archive or self._archive.last_index < at_least:
+        if progress is None or lacks_room or not self._has_entries(progress.next_index, at_least):
             self._send_snapshot(request)
-        else:
-            self._send_from(request, progress.next_index)
+            return
+        missed_bytes = self._keeper.bytes_after(progress.next_index - 1)
+        match self._ways.choose(to, missed_bytes):
+            case Way.UNDECIDED:
+                self._report_failure(request)
+            case Way.COPY:
+                unflushed_bytes = self._keeper.bytes_after(self._member.store.covered.index)
+                self._snapshots.send(self._member, to, at_least, missed_bytes - unflushed_bytes)
+            case Way.LOG:
+                self._send_from(request, progress.next_index)
+
+    def _has_entries(self, first: LogIndex, last: LogIndex) -> bool:
+        return self._archive.file_with(first) is not None and self._archive.last_index >= last
 
     def _send_from(self, request: _Request, index: LogIndex) -> None:
         file = self._archive.file_with(index)

@@ -31,7 +31,7 @@ class Member(snapshots.Member, Protocol):
 
 
 class LogKeeper:
-    """Drops the entries that the data files cover, but keeps those that a follower would rather get than a snapshot.
+    """Drops the entries that the data files cover, but keeps those that a follower may get instead of a snapshot.
 
     Every member keeps the newest entries in its log, which is in memory. A leader also *awaits* a follower that lacks
     older ones, such as a node that is off. It moves these entries to its archive, which is only on the disk.
@@ -61,6 +61,12 @@ class LogKeeper:
         """True if this leader keeps entries for a follower. Other members may not have them any more."""
         awaited = self._slowest_awaited()
         return awaited is not None and awaited < self._member.store.covered.index
+
+    def bytes_after(self, index: LogIndex) -> int:
+        """The size of the kept entries after `index`, in the archive and in the log."""
+        entries = self._member.raft.log
+        archived_bytes = self.archive.bytes_after(index) if index < entries.snapshot.index else 0
+        return archived_bytes + entries.bytes_behind(index)
 
     def after_turn(self, now_ms: int) -> None:
         """From time to time, remove the files of the archive that are not needed, or whose room is."""
@@ -169,12 +175,15 @@ class LogKeeper:
         return min((index for index in positions if index >= at_least and self._is_worth_keeping(index)), default=None)
 
     def _is_worth_keeping(self, after: LogIndex) -> bool:
-        """True if a follower that has the entries up to `after` should get the others instead of a snapshot."""
+        """True if the entries after `after` may turn out to be cheaper for their follower than a snapshot.
+
+        All files count, not only those that have changed so far. Dropped entries are gone for good, and a few late
+        points can still change every period. `WayChooser` decides when the follower is back.
+        """
         entries, settings = self._member.raft.log, self._member.context.settings
         if settings.log_keep_entries and entries.last_index - after > AWAITED_FACTOR * settings.log_keep_entries:
             return False
-        archived_bytes = self.archive.bytes_after(after) if after < entries.snapshot.index else 0
-        missing_bytes = archived_bytes + entries.bytes_behind(after)
+        missing_bytes = self.bytes_after(after)
         if missing_bytes <= settings.log_memory_mb * MIB:
             return True
         return not settings.log_keep_mb and missing_bytes <= self._member.store.space.file_bytes

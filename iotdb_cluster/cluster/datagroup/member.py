@@ -124,7 +124,7 @@ class DataGroupMember(RaftMember):
         self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group, lambda: self.flushing.is_stuck)
         self.log_keeper = LogKeeper(self, hooks.sender)
-        self._archive_sender = ArchiveSender(self, self.log_keeper.archive, hooks.sender)
+        self._archive_sender = ArchiveSender(self, self.log_keeper, hooks.sender)
         self.flushing: Flusher = Flusher(self, hooks.sender, hooks.is_fence_up, hooks.splits)
         self.moves = GroupMoveState(
             self,

@@ -6,7 +6,7 @@ installs the result (`store_copy.py`).
 
 import threading
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
 
@@ -25,6 +25,7 @@ from iotdb_cluster.errors import (
     Busy,
     FileDamaged,
     OutcomeUnknown,
+    RequestError,
     UnknownGroup,
 )
 from iotdb_cluster.pending import Pending, backoff_ms
@@ -113,6 +114,8 @@ class Refusal:
     reason: str
     count: int
     retry_at_ms: int
+    is_passing: bool
+    """True if the follower was busy, or did not respond."""
 
 
 class SnapshotSender:
@@ -129,8 +132,14 @@ class SnapshotSender:
         """The index of the oldest snapshot that is being pulled. Its follower needs the log from there on."""
         return min(self._under_way.get(group, ()), default=None)
 
-    def send(self, member: Member, to: Node, at_least: LogIndex) -> None:
-        """In a turn, send a snapshot as soon as the store covers `at_least`.
+    def refusal_of(self, group: GroupId, to: Node) -> Refusal | None:
+        return self._refusals.get((group, to))
+
+    def forget_refusal(self, group: GroupId, to: Node) -> None:
+        self._refusals.pop((group, to), None)
+
+    def send(self, member: Member, to: Node, at_least: LogIndex, log_bytes: int = 0) -> None:
+        """In a turn, send a snapshot as soon as the store covers `at_least`. `log_bytes` is as in `OfferHead`.
 
         The core asks with every heartbeat. After a refusal, report a failure at once until the pause is over.
         """
@@ -146,9 +155,11 @@ class SnapshotSender:
         self._under_way.setdefault(member.group, []).append(covered.index)
         on_progress = member.transfer_watch(to.identifier, is_snapshot=True)
         # With many series, encoding takes so long that the other members would elect another leader.
-        self._context.submit(lambda: self._encode_and_send(member, to, covered.index, on_progress))
+        self._context.submit(lambda: self._encode_and_send(member, to, covered.index, log_bytes, on_progress))
 
-    def _encode_and_send(self, member: Member, to: Node, kept_from: LogIndex, on_progress: OnProgress) -> None:
+    def _encode_and_send(
+        self, member: Member, to: Node, kept_from: LogIndex, log_bytes: int, on_progress: OnProgress
+    ) -> None:
         """In the background, send a snapshot that reaches at least `kept_from`, which is in `_under_way`."""
 
         def report(covered: EntryId, error: Exception | None) -> None:
@@ -156,8 +167,9 @@ class SnapshotSender:
             self._note_outcome(member.group, to, error)
             self._context.runtime.post(member.group, SnapshotSent(to.identifier, covered, error is None))
 
+        is_paged = supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)
         try:
-            offer, image = self.offer_store(member, is_paged=supports(member.cluster_format, Feature.PERIOD_CHECKSUMS))
+            offer, image = self.offer_store(member, is_paged=is_paged, log_bytes=log_bytes)
         except FileDamaged as damage:
             report(member.store.covered, damage)
             return
@@ -180,9 +192,10 @@ class SnapshotSender:
             log.info("snapshot_not_taken", group=group, peer=str(to), reason=reason)
         longest_ms = REFUSED_PAUSE_MAX_TIMEOUTS * self._context.settings.election_timeout_max_ms
         retry_at_ms = self._context.clock.now_ms() + backoff_ms(count, REFUSED_PAUSE_MS, longest_ms)
-        self._refusals[group, to] = Refusal(reason, count + 1, retry_at_ms)
+        is_passing = isinstance(error, RequestError) and error.code in (Busy.code, OutcomeUnknown.code)
+        self._refusals[group, to] = Refusal(reason, count + 1, retry_at_ms, is_passing)
 
-    def offer_store(self, member: Member, *, is_paged: bool) -> tuple[Offer, DataSnapshot]:
+    def offer_store(self, member: Member, *, is_paged: bool, log_bytes: int = 0) -> tuple[Offer, DataSnapshot]:
         """Offer all files of a replica, and return the snapshot that tells of them. Raise `FileDamaged`.
 
         With `is_paged`, the snapshot names no file, and the receiver asks for those that it lacks. Otherwise it is the
@@ -192,6 +205,7 @@ class SnapshotSender:
         covered = snapshot.covered
         if is_paged:
             offer, head = self._offer_pages(member, snapshot)
+            head = replace(head, log_bytes=log_bytes)
             return offer, DataSnapshot((), covered.index, covered.term, PAGED_OFFER + encode_record(head))
         slots = file_snapshots(snapshot, self._context.me, only_files=True)
         return self.offer(member, snapshot), DataSnapshot(slots, covered.index, covered.term, snapshot.encode())

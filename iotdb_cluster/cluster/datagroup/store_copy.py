@@ -14,6 +14,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
@@ -86,7 +87,9 @@ class StoreCopy:
             in_staging: list[DataFile] = []
             try:
                 self._note(SnapshotReport(0))
-                plan = await plan_copy(self._offer, self._holdings(own.manifest))
+                limit = CopyLimit(self._context.clock, self._offer.log_bytes)
+                plan = await plan_copy(self._offer, self._holdings(own.manifest), between_ranges=limit.check_time)
+                limit.check_size(self._staging.missing_bytes(plan.fetched))
                 own_paths = {file.directory_path for file in own.manifest.files}
                 files = [file for file in plan.manifest.files if file.directory_path not in own_paths]
                 await self._fetch(plan, files, own.manifest)

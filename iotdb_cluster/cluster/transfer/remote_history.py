@@ -47,7 +47,8 @@ class RemoteHistory:
     has_checksums: bool = True
     widened: WidenedSeries = NONE_WIDENED
     marks: tuple[HistoryMark, ...] = ()
-    """Both are as in `OfferHead`."""
+    log_bytes: int = 0
+    """These three are as in `OfferHead`."""
 
     @classmethod
     def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
@@ -71,7 +72,16 @@ class RemoteHistory:
 
         manifest = decode_snapshot(head.manifest)
         widened = _widened(head.widened)
-        return cls(manifest, node, head.directory, head.number, get_page, widened=widened, marks=head.marks)
+        return cls(
+            manifest,
+            node,
+            head.directory,
+            head.number,
+            get_page,
+            widened=widened,
+            marks=head.marks,
+            log_bytes=head.log_bytes,
+        )
 
     @classmethod
     def _whole(cls, image: DataSnapshot) -> "RemoteHistory":

@@ -54,6 +54,8 @@ class OfferHead:
     """For a move, whose bulk comes without series: those that its checksums count in a wider type."""
     marks: Annotated[tuple[HistoryMark, ...], 6] = ()
     """For a move: at most nine for each database."""
+    log_bytes: Annotated[int, 7] = 0
+    """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
 
 
 class Detail(IntEnum):

@@ -1,0 +1,32 @@
+"""Lets a follower decline a snapshot that would cost more than the entries which its leader can send instead."""
+
+from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.errors import RequestError
+
+LEAST_COMPARISON_MS = 30_000
+APPLIED_BYTES_PER_MS = 10_000
+"""About how fast a follower takes and applies entries."""
+
+
+class CopyDeclined(RequestError):
+    """The log is the cheaper way. No file was fetched."""
+
+
+class CopyLimit:
+    """`log_bytes` is the size of those entries. With 0, there is no other way, and so no limit."""
+
+    def __init__(self, clock: Clock, log_bytes: int) -> None:
+        self._clock = clock
+        self._log_bytes = log_bytes
+        self._deadline = Deadline.after(clock, LEAST_COMPARISON_MS + log_bytes // APPLIED_BYTES_PER_MS)
+
+    async def check_time(self) -> None:
+        """Without saved checksums, both sides would read years of files to spare a few seconds of entries."""
+        if self._log_bytes and self._deadline.has_passed(self._clock.now_ms()):
+            raise CopyDeclined(f"comparing the files takes longer than the {self._log_bytes:,} bytes of missed entries")
+
+    def check_size(self, fetched_bytes: int) -> None:
+        if 0 < self._log_bytes < fetched_bytes:
+            raise CopyDeclined(
+                f"the changed files have {fetched_bytes:,} bytes, but the missed entries only {self._log_bytes:,}"
+            )
