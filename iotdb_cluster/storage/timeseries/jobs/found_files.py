@@ -14,6 +14,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import ORIGIN_KEY
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile
 from iotdb_cluster.storage.timeseries.parquet.reader import index_in
+from iotdb_cluster.storage.timeseries.parquet.series_range import series_range_of
 from iotdb_cluster.storage.timeseries.parquet.writer import Checksums
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
@@ -32,6 +33,8 @@ class FileOrigin(NamedTuple):
     group: str
     covered: EntryId
     version: int
+    is_tile: bool | None = None
+    """None for a file from before format 10."""
 
 
 class FoundFile(NamedTuple):
@@ -58,7 +61,7 @@ def read_origin(disk: Disk, path: str) -> FileOrigin:
         origin = json.loads(texts[ORIGIN_KEY.encode()])
         covered = EntryId(int(origin.get("covered_term", 0)), int(origin.get("covered_index", 0)))
         # The first releases wrote no version. Their files are older than all others, and in the order of their names.
-        return FileOrigin(origin.get("group", ""), covered, int(origin.get("version", 0)))
+        return FileOrigin(origin.get("group", ""), covered, int(origin.get("version", 0)), origin.get("is_tile"))
     except _FOOTER_ERRORS as error:
         raise Corruption(path, 0, str(error)) from error
 
@@ -92,6 +95,8 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
         size=checksums.size,
         digest=checksums.digest(rows, min_time, max_time),
         block_checks=checksums.blocks,
+        series=None if origin.is_tile is None else series_range_of(index),
+        is_tile=bool(origin.is_tile),
     )
     return FoundFile(file, origin, is_own, precision)
 

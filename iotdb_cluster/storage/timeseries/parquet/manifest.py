@@ -23,6 +23,7 @@ from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.epochs import Epoch
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
+from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange, series_range
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
@@ -66,6 +67,10 @@ class DataFile:
     block_checks: tuple[int, ...]
     facts: FileFacts | None = field(default=None, compare=False)
     """Only a catalog stores them. A file from a plain manifest has none until a survey has read its index."""
+    series: SeriesRange | None = None
+    """None for a file from before format 10. It may have any series."""
+    is_tile: bool = False
+    """True if it is one of the files into which a span was cut by series. Such a file has a range."""
 
     @property
     def is_surveyed(self) -> bool:
@@ -264,7 +269,8 @@ def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
 
 def file_json(file: DataFile) -> list[Any]:
     numbers = file.version, file.clean, file.rows, file.min_time, file.max_time, file.size
-    return [file.name, *numbers, file.digest.hex(), file.block_checks]
+    entry = [file.name, *numbers, file.digest.hex(), file.block_checks]
+    return entry if file.series is None else [*entry, file.series, int(file.is_tile)]
 
 
 def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
@@ -399,13 +405,16 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
 
 def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = None) -> DataFile:
     """A start runs this for each file, so it tests the types of all numbers at once."""
-    name, version, clean, rows, min_time, max_time, size, digest, checks = entry
+    name, version, clean, rows, min_time, max_time, size, digest, checks, *more = entry
     if "/" in _text(name) or name.startswith("."):
         raise ValueError(f"{name!r} is not the name of a data file")
     if set(map(type, (version, clean, rows, min_time, max_time, size, *checks))) != {int}:
         raise ValueError(f"the entry of {name} has something else in place of a whole number")
     digest = bytes.fromhex(digest)
-    return DataFile(name, database, version, clean, rows, min_time, max_time, size, digest, tuple(checks), facts)
+    names, is_tile = more or (None, False)
+    series = series_range(*names) if more else None
+    numbers = version, clean, rows, min_time, max_time, size
+    return DataFile(name, database, *numbers, digest, tuple(checks), facts, series, bool(is_tile))
 
 
 def whole_number(value: object) -> int:

@@ -31,6 +31,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import (
     verify_file,
     verify_footer,
 )
+from iotdb_cluster.storage.timeseries.parquet.series_range import series_range_of
 from iotdb_cluster.types.disk import Disk
 
 _CACHE_BYTES = 1 << 20
@@ -164,6 +165,8 @@ def _mismatch_in_index(file: DataFile, index: FileIndex) -> str | None:
         return "the parts of a device are not in ascending order"
     if (int(first_times.min()), int(last_times.max())) != (file.min_time, file.max_time):
         return "it has another time range than its catalog says"
+    if file.series not in (None, series_range_of(index)):
+        return "it has another range of series than its catalog says"
     return None
 
 

@@ -44,6 +44,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
 from iotdb_cluster.storage.timeseries.parquet.hours import HoursWriter
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import verified_index
+from iotdb_cluster.storage.timeseries.parquet.series_range import series_range
 from iotdb_cluster.storage.timeseries.parquet.statistics import StatisticsWriter
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
@@ -79,6 +80,7 @@ class FilePlan:
     """They say from which size on the file has statistics and scaled decimals."""
     before_write: Callable[[int], None] = lambda size: None
     """Gets the size of each write to the disk. It may raise to give the file up."""
+    is_tile: bool = False
 
     @property
     def path(self) -> str:
@@ -355,6 +357,12 @@ class _Writer:
         # The heads of its blocks would outweigh a segment of a few rows.
         if self._hours.rows >= plan.thresholds.statistics_rows:
             self._write_hours()
+        origin = plan.origin
+        series = None
+        if supports(plan.format, Feature.TILES):
+            origin = {**origin, "is_tile": plan.is_tile}
+            names = [name for name, _ in plan.signature] or [""]
+            series = series_range(min(self._devices), max(self._devices), min(names), max(names))
         footer = Footer(
             form=self._form,
             signature=plan.signature,
@@ -363,7 +371,7 @@ class _Writer:
             parts=parts,
             digits=self._digits,
             hours=HourIndex(self._hours.length, tuple(self._segments)),
-            origin=plan.origin,
+            origin=origin,
         )
         self._parquet.add_key_value_metadata(footer.texts())
         if supports(plan.format, Feature.FILE_STATISTICS):
@@ -386,6 +394,8 @@ class _Writer:
             size=checks.size,
             digest=checks.digest(rows, first, last),
             block_checks=checks.blocks,
+            series=series,
+            is_tile=plan.is_tile and series is not None,
         )
 
 

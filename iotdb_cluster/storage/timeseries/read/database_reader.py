@@ -68,7 +68,7 @@ class DatabaseReader:
         self.cache = access.cache
         self.widened = view.widened
         """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
-        self.timeline = Timeline(view.database, view.files, summaries)
+        self.timeline = Timeline(view.database, view.files, summaries, self.devices)
         self._view = view
         self._access = access
         self._deletions = view.deletions

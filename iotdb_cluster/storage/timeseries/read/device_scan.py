@@ -74,7 +74,11 @@ class DeviceScanner:
     def _page_reader(self, reader: DatabaseReader) -> PageReader:
         # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
         columns = self._columns()
-        reader.restrict_to(columns.used_measurements())
+        used = columns.used_measurements()
+        reader.restrict_to(used)
+        if self.scan.rows is RowChoice.WITH_VALUES or self.scan.condition:
+            # Only rows with a value of these measurements can count.
+            reader.timeline.choose_measurements(used)
         return PageReader(self.scan, reader, columns, self.check)
 
     def _columns(self) -> ScanColumns:

@@ -97,6 +97,8 @@ class LastPointSearch:
         is_here = np.zeros(len(series.devices), np.bool_)
         is_here[in_table] = True
         lacking = wanted[is_here[series.device_of[wanted]]]
+        if ROW not in series.keys:
+            reader.timeline.choose_measurements(name for name, _ in series.keys)
 
         def still_wanted() -> SeriesTable:
             return series.take(lacking)

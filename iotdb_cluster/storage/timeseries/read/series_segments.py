@@ -66,7 +66,8 @@ def stretches_of(
     def series() -> SeriesTable:
         return SeriesTable.of_column([view.device], (view.measurement, view.data_type))
 
-    timeline = Timeline(view.database, view.files, view.summaries)
+    timeline = Timeline(view.database, view.files, view.summaries, [view.device])
+    timeline.choose_measurements([view.measurement])
     wanted = WantedPoints(series, values)
     return timeline.walk(first, last, wanted, newest_first=newest_first, first_files=_FIRST_FILES)
 

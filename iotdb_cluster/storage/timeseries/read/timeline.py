@@ -34,10 +34,24 @@ class Timeline:
     Stretches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
     """
 
-    def __init__(self, database: str, files: FileSet, summaries: SummaryDirectory | None) -> None:
+    def __init__(
+        self, database: str, files: FileSet, summaries: SummaryDirectory | None, devices: Sequence[str] | None = None
+    ) -> None:
+        """Stretches leave out the files whose range has none of the sorted `devices`."""
         self.files = files
+        self._devices = devices
+        self._measurements: Sequence[str] | None = None
         self._database = database
         self._summaries = summaries
+
+    def choose_measurements(self, measurements: Iterable[str]) -> None:
+        """Also leave out the files whose range has none of these. The devices then lack the rows of those files."""
+        self._measurements = sorted(measurements)
+
+    def _chosen(self, files: list[DataFile]) -> list[DataFile]:
+        if self._devices is None:
+            return files
+        return [file for file in files if file.series is None or file.series.meets(self._devices, self._measurements)]
 
     def coverage(self) -> Coverage:
         """Ask again after `SummaryUnusable`."""
@@ -45,7 +59,7 @@ class Timeline:
 
     def whole(self, first: int, last: int) -> Stretch:
         """One stretch for a whole range, which the caller knows to be short."""
-        return Stretch(first, last, self.files.between(first, last) if first <= last else ())
+        return Stretch(first, last, self._chosen(self.files.between(first, last)) if first <= last else ())
 
     def at_times(self, times: Sequence[int]) -> Stretch:
         """A stretch over some ascending times. Its files are only those that reach one of these."""
@@ -59,7 +73,7 @@ class Timeline:
             for file in page.files
             if _has_any(times, file.min_time, file.max_time)
         ]
-        return Stretch.of(times[0], GREATEST_TIME, files)
+        return Stretch.of(times[0], GREATEST_TIME, self._chosen(files))
 
     def first_files(self, first: int, last: int) -> list[DataFile]:
         """The files of the first partition that has some with times in a range. All others begin later."""
