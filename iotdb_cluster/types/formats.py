@@ -151,6 +151,7 @@ class Feature(Enum):
     UNKNOWN_RANGES = FORMAT_10, "offers with unknown time ranges, and manifests that tell which times have changed"
 
     TILES = FORMAT_10, "ranges of series for data files, and history that is ordered by series"
+    COPIES_IN_STEPS = FORMAT_10, "replicas that are incomplete until the last step of their copy"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

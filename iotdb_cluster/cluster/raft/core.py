@@ -111,6 +111,13 @@ class Raft(RaftView):
         """While other groups need every node, a voter that has lost entries gets them again instead of stopping."""
         self._state.needs_every_node = is_needed
 
+    def set_incomplete(self, is_incomplete: bool) -> None:
+        """While the state machine of this follower has only a part of a snapshot, the member does not campaign."""
+        self._state.is_incomplete = is_incomplete
+        if is_incomplete:
+            assert self._state.role is Role.FOLLOWER
+            self._ballot = None
+
     def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
         """These nodes campaign later than others, and a leader that must go asks them last."""
         self._state.reluctant = nodes
@@ -177,7 +184,8 @@ class Raft(RaftView):
             case SnapshotInstalled(last, membership):
                 self._snapshot_installed(last, membership)
             case CommitReported(committed):
-                if leadership is None:
+                # A leader commits the entries of its own term only by counting, because other steps follow from that.
+                if leadership is None or committed.commit_index < leadership.first_own_index:
                     self._follower.commit_as_reported(committed)
             case Compact(upto):
                 self._state.compact(upto)

@@ -116,7 +116,7 @@ class SnapshotInstalled:
 
 @value
 class CommitReported:
-    """Another member has committed these entries. It needs them from this one, because its own files are damaged."""
+    """Another member knows that these entries are committed. It needs them for its damaged or incomplete files."""
 
     committed: CommittedHistory
 

@@ -53,6 +53,8 @@ class GroupState:
         self.durable_index: LogIndex = log.last_index
         self.checks_logs = False
         """True once the cluster's format allows `LogCheck`, DIVERGED and TERM_START."""
+        self.is_incomplete = False
+        """True while the state machine waits for the rest of a snapshot. The member then votes, but never leads."""
         self.needs_every_node = False
         """True if other groups would lose their majority for good if the node of a voter stopped."""
         self.reluctant: Mapping[NodeId, Reluctance] = {}
@@ -127,7 +129,7 @@ class GroupState:
     @property
     def may_campaign(self) -> bool:
         """True for voters, and for other members until they know that the newest membership is committed."""
-        if self.membership is None or not self.has_reached_mark:
+        if self.membership is None or self.is_incomplete or not self.has_reached_mark:
             return False
         return self.is_voter or self.log.membership_index > self.commit_index
 

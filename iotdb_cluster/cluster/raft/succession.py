@@ -33,7 +33,7 @@ class Offer:
         state, message = self._state, self.message
         if state.term != message.term:
             return Verdict.STALE_TERM
-        if is_stopping or state.role is not Role.FOLLOWER or not state.is_voter or not state.has_reached_mark:
+        if is_stopping or state.role is not Role.FOLLOWER or not state.is_voter or not state.may_campaign:
             return Verdict.NOT_IN_GROUP
         if not message.pre and state.log.last_id != self._last:
             # The leader has given up and appends again. A campaign would depose it, and might lose.

@@ -73,6 +73,11 @@ class StoreFiles(StoreReads):
         return self._manifest.covered
 
     @property
+    def awaited(self) -> EntryId | None:
+        """None unless the store is incomplete. Then it needs a snapshot that reaches this entry. For any thread."""
+        return self._catalog.root.awaited
+
+    @property
     def context(self) -> bytes:
         """The owner's bytes that were saved with `covered`."""
         return self._manifest.context

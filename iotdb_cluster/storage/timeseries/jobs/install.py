@@ -77,7 +77,8 @@ class InstallJob(Job):
             databases=tuple(replace(database, runs=(), files=()) for database in received.databases),
             next_file=self._next_file + 1,
             next_version=max(received.next_version, task.base.root.next_version),
-            ended_moves=task.ended_moves,
+            # A step of a copy covers no further entry, so the log may still need the files of these moves.
+            ended_moves=task.ended_moves if received.awaited is None else task.base.root.ended_moves,
             schema=schema,
         )
         task.schema = load_schema(disk, directory, schema)
@@ -89,7 +90,9 @@ class InstallJob(Job):
         path = self._task.staged.get(file.directory_path)
         if path is None:
             kept = own.get(file.directory_path)
-            if kept is None or kept.digest != file.digest or file.directory_path in self._place.health.damaged:
+            # A step may keep a damaged file, which a later step replaces.
+            is_damaged = file.directory_path in self._place.health.damaged and self._task.received.awaited is None
+            if kept is None or kept.digest != file.digest or is_damaged:
                 raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged, and is not here")
         elif not self._place.disk.exists(path):
             raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged")

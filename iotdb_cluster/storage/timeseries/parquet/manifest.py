@@ -163,6 +163,12 @@ class Manifest:
     """
     epochs: Mapping[str, tuple[Epoch, ...]] = field(default_factory=dict, hash=False)
     """For each database, when its times have changed. The indexes count only in this group, so no move takes them."""
+    awaited: EntryId | None = None
+    """The mark of an incomplete store. It needs `Feature.COPIES_IN_STEPS`.
+
+    Its time ranges are from different entries, from `covered` up to this committed one, whose schema it has. Nobody may
+    read it, and nothing may be applied to it, until a copy replaces its content.
+    """
 
     @property
     def files(self) -> tuple[DataFile, ...]:
@@ -199,6 +205,8 @@ class Manifest:
             fixed["recent_deletions"] = [deletion_json(deletion) for deletion in self.recent_deletions]
         if self.epochs and supports(self.format, Feature.UNKNOWN_RANGES):
             fixed["epochs"] = dict(sorted(self.epochs.items()))
+        if self.awaited is not None:
+            fixed["awaited"] = [self.awaited.term, self.awaited.index]
         if self.schema is not None:
             mark = self.schema
             fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
@@ -309,6 +317,7 @@ def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
         next_created=numbers[3],
         ended_moves=tuple(whole_number(move) for move in found.get("ended_moves", ())),
         schema=_schema(found["schema"]) if "schema" in found else None,
+        awaited=EntryId(*map(whole_number, found["awaited"])) if "awaited" in found else None,
         version=version,
         format=whole_number(found.get("format", FORMAT_2)),
         recent_deletions=tuple(_deletion(entry, version) for entry in found.get("recent_deletions", ())),
