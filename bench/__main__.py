@@ -32,7 +32,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
             kind, colon, argument = other.partition(":")
             if kind not in WORKLOADS[name].beside:
                 parser.error(f"{name} cannot run beside {other}; choose from: {', '.join(WORKLOADS[name].beside)}")
-            if (kind in BESIDE) == bool(colon) or (colon and kind != "python" and not argument.isdigit()):
+            number = argument.partition("@")[0] if kind == "release" else argument
+            if (kind in BESIDE) == bool(colon) or (colon and kind != "python" and not number.isdigit()):
                 parser.error(f"--beside {other}: write one of {', '.join(BESIDE)}")
     for name in options.workloads:
         results = []
@@ -47,7 +48,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
 
 def _parser() -> argparse.ArgumentParser:
     workloads = [f"  {name:10} {each.summary}" for name, each in WORKLOADS.items()]
-    systems = [f"  {name:15} {summary}" for name, summary in BESIDE.items()]
+    systems = [f"  {name:21} {summary}" for name, summary in BESIDE.items()]
     parser = argparse.ArgumentParser(
         prog="python -m bench",
         description=__doc__,

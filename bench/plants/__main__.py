@@ -4,7 +4,7 @@ import argparse
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench.plants.history import History
+from bench.plants.history import build
 from bench.plants.plant import END_MS, LINE, PLANTS
 from bench.systems.cluster import Cluster, EarlierRelease
 
@@ -24,7 +24,6 @@ def main() -> None:
         parser.error(f"{options.dir} exists: name a new directory")
 
     directory = options.dir.resolve()
-    history = History(PLANTS[options.plant], options.days, directory / "history")
     if options.release is None:
         cluster = Cluster(directory / "cluster", options.nodes)
     else:
@@ -32,8 +31,8 @@ def main() -> None:
     with ExitStack() as running:
         running.callback(cluster.stop)
         cluster.start()
-        history.install(cluster, options.days, is_migrated=not options.unmigrated)
-    print(f"{len(history.files):,} files of {LINE}.*, which end before the time {END_MS}. To start the nodes, run:")
+        build(cluster, PLANTS[options.plant], options.days, is_migrated=not options.unmigrated)
+    print(f"The rows of {LINE}.* end before the time {END_MS}. To start the nodes, run:")
     print(f"iotdb-cluster local --dir {cluster.directory} --nodes {options.nodes}")
 
 

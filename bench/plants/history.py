@@ -1,32 +1,30 @@
 """The data files of a plant's last days or years, and how a cluster gets them."""
 
 import os
+import shutil
 import time
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
+from operator import attrgetter
 from pathlib import Path
 
-import numpy as np
-
+from bench.plants.layouts import FileShape, by_time
 from bench.plants.migration import migrate
 from bench.plants.model_file import ModelFile, write_model
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, Plant
-from bench.systems.cluster import Cluster, EarlierRelease
+from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
-from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_8
+from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import DataType
 
 POINT_BYTES = 1.16
 """What a point of a random walk with two decimals takes in a node's files."""
@@ -54,64 +52,78 @@ class History:
     The node's own code writes one period of the plant. All files are copies of these, at other times.
     """
 
-    def __init__(self, plant: Plant, days: int, directory: Path) -> None:
+    def __init__(self, plant: Plant, days: int, directory: Path, storage_format: int = FORMAT_9) -> None:
         self.plant = plant
         self.directory = directory
         self.files: list[DataFile] = []
         """Oldest first."""
+        self._format = storage_format
+        self._begin_ms = END_MS - days * DAY_MS
         directory.mkdir(parents=True)
-        models = list(self._write_models())
-        for shift in range(-days * DAY_MS, 0, plant.period_ms):
-            for model in models:
-                version = _FIRST_NUMBER + len(self.files) // len(plant.kinds())
-                path = directory / file_name(_FIRST_NUMBER + len(self.files))
-                self.files.append(model.copy(path, shift, version))
+        self._add_copies(by_time(plant), self._begin_ms, END_MS)
 
-    def _write_models(self) -> Iterator[ModelFile]:
-        """The files of the period that begins at `END_MS`, oldest first."""
-        plant = self.plant
+    def _add_copies(self, shapes: Sequence[FileShape], begin_ms: int, end_ms: int) -> None:
+        """Repeat some files from one time to another. Those with the same times have one version."""
+        together = [list(map(self._model_of, own)) for _, own in groupby(shapes, attrgetter("begin_ms"))]
+        for shift in range(begin_ms - END_MS, end_ms - END_MS, shapes[-1].end_ms - END_MS):
+            for models in together:
+                version = self.files[-1].version + 1 if self.files else _FIRST_NUMBER
+                for model in models:
+                    path = self.directory / file_name(_FIRST_NUMBER + len(self.files))
+                    self.files.append(model.copy(path, shift, version))
+
+    def _model_of(self, shape: FileShape) -> ModelFile:
+        plan = FilePlan(
+            directory="models",
+            database=DATABASE,
+            name="model.parquet",
+            version=0,
+            clean=0,
+            signature=shape.signature,
+            precision=Precision.MS,
+            origin={"group": "built", "covered_term": 0, "covered_index": 0},
+            format=self._format,
+        )
         with closing(RealDisk(self.directory)) as disk:
-            for begin_ms, end_ms in plant.file_spans:
-                for devices in plant.kinds():
-                    plan = FilePlan(
-                        directory="models",
-                        database=DATABASE,
-                        name=f"{begin_ms}-{devices[0]}.parquet",
-                        version=0,
-                        clean=0,
-                        signature=tuple((name, DataType.DOUBLE) for name in plant.field_names(devices[0])),
-                        precision=Precision.MS,
-                        origin={"group": "built", "covered_term": 0, "covered_index": 0},
-                        format=FORMAT_8,
-                    )
-                    file = write_model(
-                        disk, plan, partial(_row_groups, plant, devices, END_MS + begin_ms, END_MS + end_ms)
-                    )
-                    least_size = 0 if plant.is_noisy else round(POINT_BYTES * file.rows * plant.fields)
-                    yield ModelFile(self.directory / plan.path, file, least_size)
+            file = write_model(disk, plan, shape.row_groups, has_random_times=self.plant.reports_by_exception)
+        least_size = 0 if self.plant.is_noisy else round(POINT_BYTES * shape.points)
+        return ModelFile(self.directory / plan.path, file, least_size)
 
-    def install(self, cluster: Cluster, days: int, *, is_migrated: bool = True) -> None:
-        """Give each node of an empty cluster the last days, as hard links. The cluster is stopped afterwards.
+    def install(self, cluster: Cluster, *, is_migrated: bool = True) -> None:
+        """Give each node of an empty cluster the files, as hard links. The cluster is stopped afterwards.
 
-        Without `is_migrated`, and for an earlier release, the nodes get a manifest of format 8. Those of this release
-        then meet the history as they would after an upgrade.
+        Without `is_migrated`, and before format 9, the nodes get a manifest of format 8. Later releases then meet the
+        history as they would after an upgrade.
         """
-        is_migrated = is_migrated and not isinstance(cluster, EarlierRelease)
-        begin_ms = END_MS - days * DAY_MS
-        create_series(cluster, self.plant, begin_ms)
+        create_series(cluster, self.plant, self._begin_ms)
         cluster.stop()
-        files = [file for file in self.files if file.min_time >= begin_ms]
         for node in cluster.local.nodes:
             for database in node.directory.glob(f"data/*/{DATABASE}"):
-                for file in files:
+                for file in self.files:
                     os.link(self.directory / file.name, database / file.name)
                 with closing(RealDisk(node.directory)) as disk:
                     store_directory = f"data/{database.parent.name}"
-                    manifest = _manifest_with(disk, store_directory, files)
-                    if is_migrated:
+                    manifest = _manifest_with(disk, store_directory, self.files)
+                    if is_migrated and manifest.format >= FORMAT_9:
                         migrate(disk, store_directory, manifest, self.plant)
                     else:
-                        save_manifest(disk, store_directory, manifest)
+                        save_manifest(disk, store_directory, replace(manifest, format=FORMAT_8))
+
+
+def build(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True) -> None:
+    """Give an empty cluster a history in the layout of its release. The cluster is stopped afterwards."""
+    directory = cluster.directory.parent / "history"
+    storage_format = cluster.history_format if is_migrated else FORMAT_8
+    History(plant, days, directory, storage_format).install(cluster, is_migrated=is_migrated)
+    shutil.rmtree(directory)
+
+
+@contextmanager
+def built(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True) -> Iterator[None]:
+    """As `build`. At the end, the cluster is empty again, so that the next history has room."""
+    build(cluster, plant, days, is_migrated=is_migrated)
+    yield
+    cluster.restart(empty=True)
 
 
 def create_series(cluster: Cluster, plant: Plant, begin_ms: int) -> None:
@@ -148,24 +160,6 @@ def wait_until_settled(cluster: Cluster) -> None:
     wait_for(is_settled, "the nodes have migrated and merged their files", _SETTLE_TIMEOUT_S)
 
 
-def _row_groups(plant: Plant, devices: range, begin_ms: int, end_ms: int) -> Iterator[DeviceRows]:
-    """The rows of one file, divided as a merge does it."""
-    times = np.arange(begin_ms, end_ms, plant.step_ms)
-    values = np.concatenate([plant.values_between(device, begin_ms, end_ms) for device in devices], axis=1)
-    rows = DeviceRows(
-        devices=tuple(f"{LINE}.{plant.device_name(device)}" for device in devices),
-        ends=len(times) * np.arange(1, len(devices) + 1, dtype=ENDS),
-        times=np.tile(times, len(devices)),
-        columns={
-            (name, DataType.DOUBLE): Column(column)
-            for name, column in zip(plant.field_names(devices[0]), values, strict=True)
-        },
-    )
-    row_target = plant.row_group_rows or StoreSettings().rows_per_row_group_with(plant.fields)
-    for low, high in row_groups(rows.ends, row_target):
-        yield rows.slice(low, high)
-
-
 def _manifest_with(disk: RealDisk, directory: str, files: list[DataFile]) -> Manifest:
     manifest = load_manifest(disk, directory)
     assert manifest is not None, "the group has flushed"
@@ -175,5 +169,4 @@ def _manifest_with(disk: RealDisk, directory: str, files: list[DataFile]) -> Man
         databases=(replace(database, files=(*database.files, *files)),),
         next_file=file_number(files[-1].name) + 1,
         next_version=files[-1].version + 1,
-        format=FORMAT_8,
     )

@@ -1,4 +1,4 @@
-"""Gives a built history what a node of this release would have made of it: stored partitions, and summaries.
+"""Gives a built history what a node would have made of it: stored partitions, and summaries.
 
 A node needs hours for five years, because it reads each file and rations that work. Here the node's own code
 summarizes only one of the spans that have the same points at other times.
@@ -18,17 +18,17 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryContent, encode_summary
 from iotdb_cluster.storage.timeseries.summaries.planning import next_span
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.formats import NEWEST_FORMAT
 
 
 def migrate(disk: Disk, directory: str, manifest: Manifest, plant: Plant) -> None:
     """Save the manifest of a stopped node's store as a catalog, and write the summaries. Its files have their facts."""
-    catalog = Catalog.of(replace(manifest, format=NEWEST_FORMAT), StoreSettings())
+    settings = StoreSettings(format=manifest.format)
+    catalog = Catalog.of(manifest, settings)
     files = catalog.file_sets[DATABASE]
     *complete, _ = files.partitions()
     tidy = files.with_states(dict.fromkeys(complete, PartitionState.TIDY))
     save_catalog(disk, directory, catalog.with_files(DATABASE, tidy))
-    _write_summaries(GroupStore.open(disk, directory, StoreSettings(), submit=lambda task: task()), plant)
+    _write_summaries(GroupStore.open(disk, directory, settings, submit=lambda task: task()), plant)
 
 
 def _write_summaries(store: GroupStore, plant: Plant) -> None:

@@ -9,10 +9,12 @@ A hole before the footer can give a copy the size that it would have with real v
 import base64
 import hashlib
 import json
+import re
 import zlib
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 from unittest.mock import patch
 
 import numpy as np
@@ -45,16 +47,27 @@ _ZEROS_CHECK = zlib.crc32(_ZEROS)
 _VARINT_SHIFTS = 7 * np.arange(6)
 """Every time from 1971 to 2039 takes six bytes as a variable-length integer."""
 _VARINT_FLAGS = np.array([0x80] * 5 + [0])
+_PAGE_TIME = re.compile(rb"\x80[\x01\x02]\x04[\x80-\xff]{0,2}[\x00-\x7f]([\x80-\xff]{5}[\x00-\x7f])")
+"""The head of a page of differences: the size and the parts of its blocks, its number of values, and the first one."""
 
 
-def write_model(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFile:
-    """Write a file with the node's own code. Its pages get no checksums, which a copy would have to compute again."""
+def write_model(disk: Disk, plan: FilePlan, rows: SortedRows, *, has_random_times: bool) -> DataFile:
+    """Write a file with the node's own code. Its pages get no checksums, which a copy would have to compute again.
+
+    Random times are not compressed. That would save little, and hide the first time of each page.
+    """
     writer = pq.ParquetWriter
 
-    def without_checksums(*arguments: object, **options: object) -> pq.ParquetWriter:
-        return writer(*arguments, **options | {"write_page_checksum": False})
+    def for_copies(*arguments: object, **options: Any) -> pq.ParquetWriter:
+        options["write_page_checksum"] = False
+        if has_random_times:
+            codecs = options["compression"]
+            if isinstance(codecs, str):
+                codecs = dict.fromkeys([*options["column_encoding"], *options["use_dictionary"]], codecs)
+            options["compression"] = codecs | {"time": "none"}
+        return writer(*arguments, **options)
 
-    with patch.object(pq, "ParquetWriter", without_checksums):
+    with patch.object(pq, "ParquetWriter", for_copies):
         written = write_data_file(disk, plan, rows)
     assert written is not None, "a model has rows"
     return written[0]
@@ -89,8 +102,7 @@ class ModelFile:
 
         The hourly statistics of the columns have no time, but sums that may look like one.
         """
-        windows = np.lib.stride_tricks.sliding_window_view(self._bytes, 8)
-        numbers = windows.copy().view("<i8")[:, 0]
+        numbers = np.ndarray(len(self._bytes) - 7, "<i8", self._bytes, strides=(1,))
         is_time = self._is_time(numbers)
         for start, end in column_blocks:
             is_time[start:end] = False
@@ -100,11 +112,13 @@ class ModelFile:
     def _find_page_times(self, metadata: pq.FileMetaData) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
         """The same for the first time of each page. Compression keeps it as it is, because nothing precedes it."""
         chunks = [metadata.row_group(at).column(FIXED_COLUMNS.index("time")) for at in range(metadata.num_row_groups)]
-        starts = np.concatenate([chunk.data_page_offset + np.arange(chunk.total_compressed_size) for chunk in chunks])
+        spans = [(chunk.data_page_offset, chunk.data_page_offset + chunk.total_compressed_size) for chunk in chunks]
+        starts = np.array([head.start(1) for span in spans for head in _PAGE_TIME.finditer(self._bytes.data, *span)])
         places = starts[:, None] + np.arange(len(_VARINT_SHIFTS))
         windows = self._bytes[places].astype(np.int64)
         zigzags = ((windows & 0x7F) << _VARINT_SHIFTS).sum(axis=1)
-        is_time = ((windows & 0x80) == _VARINT_FLAGS).all(axis=1) & self._is_time(zigzags >> 1)
+        is_time = self._is_time(zigzags >> 1)
+        assert is_time.sum() >= len(chunks), "each row group has a page of times"
         return places[is_time], zigzags[is_time] >> 1
 
     def _is_time(self, numbers: NDArray[np.int64]) -> NDArray[np.bool_]:
@@ -179,9 +193,11 @@ class _StatisticsText:
     def __init__(self, text: bytes) -> None:
         self._least_rows, *words = text.split()
         tables = [np.frombuffer(zlib.decompress(base64.b64decode(word)), "<i8") for word in words]
-        self._tables = np.stack(tables).reshape(len(words), 8, -1)
+        self._tables = np.stack(tables).reshape(len(words), 8, -1) if words else None
 
     def shifted(self, shift: int) -> bytes:
+        if self._tables is None:
+            return self._least_rows
         tables = self._tables.copy()
         tables[:, 1:3] += shift
         # The window covers one table, because preparing a larger one takes longer than compressing a small table.

@@ -11,12 +11,10 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from bench.plants.history import SILENT_SERIES, SILENT_VALUE
-from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, LINE, Plant
+from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, LEVEL, LINE, Plant
 from bench.systems.cluster import Cluster
 from iotdb_cluster.errors import RequestError
 
-_DEVICE = 7
-_FIELD = 3
 _CHART_FIELDS = 5
 _QUIET_S = 0.25
 _QUIET_MS = 10
@@ -43,14 +41,14 @@ class Query:
 
 def last_hour(plant: Plant, end_ms: int = END_MS) -> Query:
     """The rows of five series."""
-    names = ", ".join(plant.field_names(_DEVICE)[:_CHART_FIELDS])
-    sql = f"SELECT {names} FROM {_device_path(plant)} WHERE time >= {end_ms - HOUR_MS}"
-    return Query(sql, plant.values_between(_DEVICE, end_ms - HOUR_MS, end_ms)[:_CHART_FIELDS].T)
+    names = ", ".join(plant.field_names(plant.asked_device)[:_CHART_FIELDS])
+    sql = f"SELECT {names} FROM {plant.asked_path} WHERE time >= {end_ms - HOUR_MS}"
+    return Query(sql, plant.values_between(plant.asked_device, end_ms - HOUR_MS, end_ms)[:_CHART_FIELDS].T)
 
 
 def last_value(plant: Plant, end_ms: int = END_MS) -> Query:
-    sql = f"SELECT LAST {plant.field_names(_DEVICE)[_FIELD]} FROM {_device_path(plant)}"
-    return Query(sql, plant.values_between(_DEVICE, end_ms - plant.step_ms, end_ms)[_FIELD])
+    sql = f"SELECT LAST {plant.field_names(plant.asked_device)[LEVEL]} FROM {plant.asked_path}"
+    return Query(sql, plant.values_between(plant.asked_device, end_ms - plant.step_ms, end_ms)[LEVEL])
 
 
 def last_value_of_silent_series() -> Query:
@@ -60,23 +58,19 @@ def last_value_of_silent_series() -> Query:
 
 def daily_means(plant: Plant, days: int) -> Query:
     windows = f"GROUP BY ([{END_MS - days * DAY_MS}, {END_MS}), 1d)"
-    sql = f"SELECT avg({plant.field_names(_DEVICE)[_FIELD]}) FROM {_device_path(plant)} {windows}"
+    sql = f"SELECT avg({plant.field_names(plant.asked_device)[LEVEL]}) FROM {plant.asked_path} {windows}"
     return Query(sql, np.full(days, _mean_of_series(plant)))
 
 
 @cache
 def _mean_of_series(plant: Plant) -> float:
-    return float(plant.values(_DEVICE)[_FIELD].mean())
+    return float(plant.values(plant.asked_device)[LEVEL].mean())
 
 
 def count_of_all(plant: Plant, days: int) -> Query:
     """The silent series is last by its name."""
     counts = np.full(plant.devices * plant.fields, days * DAY_MS // plant.step_ms)
     return Query(f"SELECT count(*) FROM {DATABASE}.**", np.append(counts, 1))
-
-
-def _device_path(plant: Plant) -> str:
-    return f"{LINE}.{plant.device_name(_DEVICE)}"
 
 
 def flush_ms(cluster: Cluster, plant: Plant) -> float:

@@ -7,7 +7,8 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-HOUR_MS = 3_600_000
+MINUTE_MS = 60_000
+HOUR_MS = 60 * MINUTE_MS
 DAY_MS = 24 * HOUR_MS
 END_MS = 20_480 * DAY_MS
 """Every history ends before this midnight, whatever its age."""
@@ -15,6 +16,14 @@ END_MS = 20_480 * DAY_MS
 DATABASE = "root.plant"
 LINE = f"{DATABASE}.line"
 
+COUNTER = 0
+STATE = 1
+LEVEL = 3
+"""Questions ask for these fields of one device: a meter that restarts with each period, four states, and a walk."""
+
+_STATE_ROWS = 60
+
+Times = NDArray[np.int64]
 Values = NDArray[np.float64]
 
 
@@ -31,9 +40,17 @@ class Plant:
     has_own_names: bool = False
     """True if no two devices share the name of a field. Then each device has its own files."""
     is_noisy: bool = False
-    """True for random walks, which need their real size on the disk. Otherwise the values rise steadily."""
-    row_group_rows: int | None = None
-    """Replaces the length that a node would choose."""
+    """True for random walks, which need their real size on the disk. Otherwise only the asked fields have noise."""
+    reports_by_exception: bool = False
+    """True if each point has a random time within its step. Then the fields of a device share hardly any row."""
+
+    @property
+    def asked_device(self) -> int:
+        return min(7, self.devices - 1)
+
+    @property
+    def asked_path(self) -> str:
+        return f"{LINE}.{self.device_name(self.asked_device)}"
 
     @property
     def period_ms(self) -> int:
@@ -74,12 +91,37 @@ class Plant:
 
     def values_between(self, device: int, begin_ms: int, end_ms: int) -> Values:
         """The rows of a device from `begin_ms` up to `end_ms`, by field and row."""
-        rows = np.arange(begin_ms, end_ms, self.step_ms) % self.period_ms // self.step_ms
-        hundredths = 100 * (device * self.fields + np.arange(self.fields))[:, None]
-        if not self.is_noisy:
-            return (hundredths + rows) / 100
-        steps = np.random.default_rng(device).normal(0, 50, (self.fields, self.period_ms // self.step_ms)).round()
-        return (hundredths + steps.cumsum(axis=1).take(rows, axis=1)) / 100
+        return np.stack([self.series_values(device, field, begin_ms, end_ms) for field in range(self.fields)])
+
+    def series_values(self, device: int, field: int, begin_ms: int, end_ms: int) -> Values:
+        """The values of one series. Both times are multiples of the step."""
+        return self._repeated(self._hundredths(device, field) / 100, begin_ms, end_ms)
+
+    def points(self, device: int, field: int, begin_ms: int, end_ms: int) -> tuple[Times, Values]:
+        """The same with their times."""
+        times = np.arange(begin_ms, end_ms, self.step_ms)
+        if self.reports_by_exception:
+            delays = np.random.default_rng([device, field, 1]).integers(0, self.step_ms, self.period_ms // self.step_ms)
+            times += self._repeated(delays, begin_ms, end_ms)
+        return times, self.series_values(device, field, begin_ms, end_ms)
+
+    def _repeated(self, period: NDArray, begin_ms: int, end_ms: int) -> NDArray:
+        first = begin_ms // self.step_ms % len(period)
+        return np.resize(period, first + (end_ms - begin_ms) // self.step_ms)[first:]
+
+    def _hundredths(self, device: int, field: int) -> NDArray:
+        """One period of a series. Values without noise rise steadily, and take hardly any room."""
+        rows = self.period_ms // self.step_ms
+        start = 100 * (device * self.fields + field)
+        is_asked = device == self.asked_device and field <= LEVEL
+        if not (is_asked or self.is_noisy):
+            return np.arange(start, start + rows)
+        random = np.random.default_rng([device, field])
+        if is_asked and field == COUNTER:
+            return random.integers(0, 100, rows).cumsum()
+        if is_asked and field == STATE:
+            return 100 * random.integers(0, 4, rows)[np.arange(rows) // _STATE_ROWS]
+        return start + random.normal(0, 50, rows).round().cumsum()
 
     def table(self, devices: range, begin_ms: int, values: Values) -> pa.Table:
         """Rows for `Session.insert_table`. `values` are by device, field and row."""
@@ -99,9 +141,12 @@ A = Plant("A", devices=500, fields=10, step_ms=1_000, files_ms=(HOUR_MS, HOUR_MS
 UNJOINED_B = replace(A, name="unjoined-B", devices=25, fields=200, has_own_names=True)
 """A's number of series as 25 controllers. Before format 9, it has 25 files for each of A's."""
 
-B = replace(UNJOINED_B, name="B", files_ms=(DAY_MS,), row_group_rows=28_800)
-"""The same once its partitions are joined. With a node's row groups, five years of footers would take over 100 GB."""
+B = replace(UNJOINED_B, name="B", files_ms=(DAY_MS,))
+"""The same once its partitions are joined."""
 
 C = Plant("C", devices=200, fields=10, step_ms=10_000, files_ms=(DAY_MS,))
 
-PLANTS = {plant.name: plant for plant in (A, B, UNJOINED_B, C)}
+D = Plant("D", devices=1, fields=400, step_ms=30_000, files_ms=(DAY_MS,), is_noisy=True, reports_by_exception=True)
+"""A controller whose tags report by exception, each with the timestamp of its change."""
+
+PLANTS = {plant.name: plant for plant in (A, B, UNJOINED_B, C, D)}

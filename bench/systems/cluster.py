@@ -23,6 +23,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.status.report import Report
 
 TIMEOUT_MS = 600_000
@@ -36,6 +37,8 @@ class Cluster(System):
     protocols = frozenset({Protocol.CURRENT, Protocol.V2020, Protocol.LINES})
     source_directory = Path(__file__).parents[2]
     """It holds the package that the nodes run."""
+    history_format = NEWEST_FORMAT
+    """A built history gets the files of this format."""
     local: LocalCluster
     session: Session
     """In the current dialect."""
@@ -48,7 +51,7 @@ class Cluster(System):
         self._running = ExitStack()
 
     def start(self, *, with_gateways: bool = False, **settings: object) -> None:
-        settings["query_timeout_ms"] = TIMEOUT_MS
+        settings.setdefault("query_timeout_ms", TIMEOUT_MS)
         self.local = LocalCluster.open(
             self.directory, node_count=self._nodes, settings=settings, with_gateways=with_gateways
         )
@@ -126,19 +129,23 @@ class Cluster(System):
         work()
         return 1000 * (self.cpu_s() - before)
 
+    def timed(self, sql: str, *, v2020: bool = False) -> tuple[pa.Table, float]:
+        """The answer to a query, and the nodes' CPU time for it in milliseconds."""
+        before = self.cpu_s()
+        with (self.session_2020 if v2020 else self.session).query(sql) as result:
+            answer = result.to_arrow()
+        return answer, 1000 * (self.cpu_s() - before)
+
     def query_ms(
         self, sql: str, expected: ArrayLike | Callable[[pa.Table], bool], *, v2020: bool = False
     ) -> float | None:
         """The nodes' CPU time for a query, whose answer must be right. None if an earlier release refuses it."""
-        before = self.cpu_s()
         try:
-            with (self.session_2020 if v2020 else self.session).query(sql) as result:
-                answer = result.to_arrow()
+            answer, took_ms = self.timed(sql, v2020=v2020)
         except RequestError:
             if isinstance(self, EarlierRelease):
                 return None
             raise
-        took_ms = 1000 * (self.cpu_s() - before)
         if not callable(expected):
             check(answer, expected, sql)
         elif not expected(answer):
@@ -174,22 +181,24 @@ class Cluster(System):
 
 
 class EarlierRelease(Cluster):
-    """Nodes of the release that wrote a storage format."""
+    """Nodes of the last release that wrote a storage format, or of another commit with that format."""
 
-    def __init__(self, directory: Path, storage_format: int, nodes: int) -> None:
+    def __init__(self, directory: Path, storage_format: int, nodes: int, commit: str | None = None) -> None:
         from tests.upgrade.releases import COMMITS, Release
 
         if storage_format < 2 or storage_format not in COMMITS:
             raise SystemExit(f"release:{storage_format} cannot be measured: choose a format from 2 to {max(COMMITS)}")
         super().__init__(directory / "cluster", nodes)
-        release = Release.unpacked(storage_format, directory)
-        self.name = f"{self.name} of {release.version}"
+        release = Release.unpacked(storage_format, directory, commit)
+        self.name = f"{self.name} of {commit or release.version}"
+        self.history_format = storage_format
         self.source_directory = release.tree
 
     def _start_nodes(self) -> None:
-        for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):
-            # An earlier release refuses a setting that it does not know.
-            file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
+        if "pg_port" not in (self.source_directory / "conf/iotdb-cluster.yaml").read_text():
+            # A release refuses a setting that it does not know.
+            for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):
+                file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
         with (
             chdir(self.source_directory),
             patch.dict(os.environ, PYTHONPATH=str(self.source_directory)),
@@ -200,6 +209,16 @@ class EarlierRelease(Cluster):
             self.local.start()
         # Before format 9, a start reads every footer, which takes minutes with years of files.
         self.local.wait_until_ready(TIMEOUT_MS / 1000)
+
+
+class Unconverted(Cluster):
+    """Nodes of this release, whose built history has the files of 0.8.0."""
+
+    history_format = FORMAT_9
+
+    def __init__(self, directory: Path, nodes: int) -> None:
+        super().__init__(directory, nodes)
+        self.name = f"{self.name}, unconverted"
 
 
 class OtherPython(Cluster):

@@ -1,10 +1,8 @@
 """What the age of a store costs. `bench/plants` has the plants, and builds their history."""
 
 import resource
-import shutil
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from itertools import cycle
 
@@ -12,13 +10,14 @@ import numpy as np
 import psutil
 
 from bench.plants import operations
-from bench.plants.history import History, create_series, wait_until_settled
+from bench.plants.history import built, create_series, wait_until_settled
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, UNJOINED_B, A, B, C, Plant
 from bench.run import Run
-from bench.systems.cluster import Cluster, EarlierRelease
+from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.types.formats import FORMAT_9
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365
@@ -65,32 +64,31 @@ def age(run: Run) -> None:
 
 def _compare_ages(run: Run, plant: Plant) -> None:
     young_days, old_days = run.scaled(YOUNG_DAYS), run.scaled(OLD_DAYS, least=2)
-    with _built(run, plant, old_days) as history:
-        for cluster in run.clusters:
-            if plant is B and isinstance(cluster, EarlierRelease):
-                continue  # It would divide the joined partitions again.
-            young = _Figures(run, cluster, plant.name, f"{young_days} days")
-            _measure_built(young, history, young_days)
-            _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), history, old_days)
+    for cluster in run.clusters:
+        if plant is B and cluster.history_format < FORMAT_9:
+            continue  # It would divide the joined partitions again.
+        young = _Figures(run, cluster, plant.name, f"{young_days} days")
+        _measure_built(young, plant, young_days)
+        _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), plant, old_days)
 
 
 def joined(run: Run) -> None:
     """The files that remain of four days of plant B, with its real values, against those of plant A."""
     days = run.scaled(4)
-    with _built(run, replace(UNJOINED_B, is_noisy=True), days) as history:
-        for cluster in run.clusters:
-            history.install(cluster, days, is_migrated=False)
+    plant = replace(UNJOINED_B, is_noisy=True)
+    for cluster in run.clusters:
+        with built(cluster, plant, days, is_migrated=False):
             cluster.start()
             wait_until_settled(cluster)
             run.add("merging, CPU s", cluster, cluster.cpu_s())
-            run.add("files a day before", cluster, history.plant.files_per_day)
+            run.add("files a day before", cluster, plant.files_per_day)
             run.add("files a day afterwards", cluster, _file_count(cluster) / days)
             run.add("files against plant A's", cluster, _file_count(cluster) / (days * A.files_per_day))
             # The newest day is still being filled, so most of its files stay, however long the history is.
             oldest_count = _files_of_day(cluster, END_MS - days * DAY_MS)
             run.add("files of the oldest day against plant A's", cluster, oldest_count / A.files_per_day)
-            operations.count_of_all(history.plant, days).cpu_ms(cluster)
-            operations.daily_means(history.plant, days).cpu_ms(cluster)
+            operations.count_of_all(plant, days).cpu_ms(cluster)
+            operations.daily_means(plant, days).cpu_ms(cluster)
 
 
 def loaded(run: Run) -> None:
@@ -98,22 +96,20 @@ def loaded(run: Run) -> None:
     for plant in (plant for plant in (A, B, C) if (run.only or "plant A") in f"plant {plant.name}"):
         days = -(-run.scaled(LOADED_POINTS) // plant.points_per_day)
         noisy = replace(plant, is_noisy=True)
-        with _built(run, plant, days) as history:
-            for cluster in run.clusters:
-                built = _Figures(run, cluster, plant.name, "built")
-                _measure_built(built, history, days)
-                cluster.restart(empty=True)
-                _load(cluster, noisy, days)
-                run.add(f"plant {plant.name}, million points", cluster, days * plant.points_per_day / 1e6)
-                _measure(_Figures(run, cluster, plant.name, "loaded", built), noisy, days)
+        for cluster in run.clusters:
+            of_built = _Figures(run, cluster, plant.name, "built")
+            _measure_built(of_built, plant, days)
+            _load(cluster, noisy, days)
+            run.add(f"plant {plant.name}, million points", cluster, days * plant.points_per_day / 1e6)
+            _measure(_Figures(run, cluster, plant.name, "loaded", of_built), noisy, days)
+            cluster.restart(empty=True)
 
 
 def steady(run: Run) -> None:
     """Nodes with five years of plant B and 4 GB each take rows and dashboards for `--seconds`."""
     days = run.scaled(OLD_DAYS)
-    with _built(run, B, days) as history:
-        for cluster in run.clusters:
-            history.install(cluster, days)
+    for cluster in run.clusters:
+        with built(cluster, B, days):
             cluster.start()
             for node in cluster.local.nodes:
                 psutil.Process(node.pid).rlimit(resource.RLIMIT_DATA, (MEMORY_CAP_BYTES, MEMORY_CAP_BYTES))
@@ -127,21 +123,9 @@ def steady(run: Run) -> None:
             run.add("peak memory of a node, MB", cluster, cluster.peak_mb())
 
 
-@contextmanager
-def _built(run: Run, plant: Plant, days: int) -> Iterator[History]:
-    """The clusters lose their links to the files, too, so that the next plant has room."""
-    directory = run.systems[0].directory.parent / "history"
-    yield History(plant, days, directory)
-    for cluster in run.clusters:
-        cluster.restart(empty=True)
-    shutil.rmtree(directory)
-
-
-def _measure_built(figures: _Figures, history: History, days: int) -> None:
-    cluster = figures.cluster
-    cluster.restart(empty=True)
-    history.install(cluster, days)
-    _measure(figures, history.plant, days)
+def _measure_built(figures: _Figures, plant: Plant, days: int) -> None:
+    with built(figures.cluster, plant, days):
+        _measure(figures, plant, days)
 
 
 def _measure(figures: _Figures, plant: Plant, days: int) -> None:
@@ -163,7 +147,7 @@ def _measure(figures: _Figures, plant: Plant, days: int) -> None:
         figures.add(name, "CPU ms", min(costs))
     chart = operations.daily_means(plant, min(days, YEAR_DAYS))
     figures.add("daily means of up to a year, first run", "CPU ms", chart.cpu_ms(cluster))
-    if not isinstance(cluster, EarlierRelease):  # It would run until its time is up, and take gigabytes.
+    if cluster.history_format >= FORMAT_9:  # An earlier release would run until its time is up, and take gigabytes.
         memory_mb = cluster.peak_mb()
         count = operations.count_of_all(plant, days)
         figures.add("count(*), first run", "CPU ms", count.cpu_ms_unless_refused(cluster))

@@ -1,0 +1,74 @@
+"""How a node divides the rows of a plant into files and row groups."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import numpy as np
+
+from bench.plants.plant import END_MS, LINE, Plant
+from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.storage.timeseries.parquet.format import Signature
+from iotdb_cluster.storage.timeseries.parquet.writer import row_groups
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.schema import DataType
+
+
+@dataclass(frozen=True, slots=True)
+class FileShape:
+    """The series and the times of one file."""
+
+    plant: Plant
+    devices: range
+    fields: range
+    begin_ms: int
+    end_ms: int
+
+    @property
+    def signature(self) -> Signature:
+        names = self.plant.field_names(self.devices[0])
+        return tuple((names[field], DataType.DOUBLE) for field in self.fields)
+
+    @property
+    def points(self) -> int:
+        return len(self.devices) * len(self.fields) * (self.end_ms - self.begin_ms) // self.plant.step_ms
+
+    def row_groups(self) -> Iterator[DeviceRows]:
+        """The rows, divided as a merge does it."""
+        rows = self._sparse_rows() if self.plant.reports_by_exception else self._dense_rows()
+        for low, high in row_groups(rows.ends, StoreSettings().rows_per_row_group_with(len(self.fields))):
+            yield rows.slice(low, high)
+
+    @property
+    def _paths(self) -> tuple[str, ...]:
+        return tuple(f"{LINE}.{self.plant.device_name(device)}" for device in self.devices)
+
+    def _dense_rows(self) -> DeviceRows:
+        plant = self.plant
+        times = np.arange(self.begin_ms, self.end_ms, plant.step_ms)
+        columns = {}
+        for field, key in zip(self.fields, self.signature, strict=True):
+            series = [plant.series_values(device, field, self.begin_ms, self.end_ms) for device in self.devices]
+            columns[key] = Column(np.concatenate(series))
+        ends = len(times) * np.arange(1, len(self.devices) + 1, dtype=ENDS)
+        return DeviceRows(self._paths, ends, np.tile(times, len(self.devices)), columns)
+
+    def _sparse_rows(self) -> DeviceRows:
+        (device,) = self.devices
+        series = [self.plant.points(device, field, self.begin_ms, self.end_ms) for field in self.fields]
+        point_times, values = map(np.concatenate, zip(*series, strict=True))
+        times, rows = np.unique(point_times, return_inverse=True)
+        fields = np.arange(len(series), dtype=np.int32).repeat(len(values) // len(series))
+        cells = Cells([name for name, _ in self.signature], rows, fields, values)
+        columns = SparseColumns.of(len(times), [(DataType.DOUBLE, cells)])
+        return DeviceRows(self._paths, np.array([len(times)], ENDS), times, columns)
+
+
+def by_time(plant: Plant) -> list[FileShape]:
+    """The files of one period from `END_MS` on, as flushes and merges leave them. Up to format 9, they stay so."""
+    return [
+        FileShape(plant, devices, range(plant.fields), END_MS + begin_ms, END_MS + end_ms)
+        for begin_ms, end_ms in plant.file_spans
+        for devices in plant.kinds()
+    ]
