@@ -37,6 +37,24 @@ class StoreSettings:
     """A partition of time is halved when its files have more cells. So one compaction can merge all of them."""
     partitions_per_day: int = 1024
     """Partitions are not shorter than this. Longer ones begin at midnight UTC, or divide a day evenly."""
+    span_partitions: int = 32
+    """A span that is ordered by series has at most the cells of so many full partitions."""
+    least_span_partitions: int = 4
+    """A span of less than a day is ordered only if it has so many partitions."""
+    span_bytes: int = 1_024 * MIB
+    """No span is larger, because one damaged file makes a repair fetch all of it."""
+    tile_cells: int = 3 << 23
+    """About the size of a tile. A late point or a deletion has a whole one written again."""
+    tile_group_rows: int = 32_768
+    """The rows of a row group in a tile. A short range of all devices costs so many for each device."""
+    tile_group_cells: int = 1 << 22
+    """The row groups of a device's tiles that have one time hold at most so many cells. They should fit the cache."""
+    band_columns: int = 256
+    """A wider device is cut into bands, because a reader parses the footer of all columns."""
+    sparse_band_columns: int = 8
+    """The same for a sparse device, where a reader also decodes the rows of all columns."""
+    band_points: int = 1 << 17
+    """No band has fewer points. Opening its file would take longer than reading them."""
     page_files: int = 256
     """A page of the catalog lists at most so many files. Each job writes the pages that it has changed."""
     compact_at_tiers: int = 4

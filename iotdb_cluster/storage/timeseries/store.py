@@ -25,8 +25,8 @@ from iotdb_cluster.storage.timeseries.schema.file import (
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store_files import Submit
-from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, own_files, widened_in
+from iotdb_cluster.storage.timeseries.store_ordering import StoreOrdering
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -34,7 +34,7 @@ from iotdb_cluster.types.identity import EntryId, LogIndex
 from iotdb_cluster.types.plans import Plan
 
 
-class GroupStore(StoreJobs):
+class GroupStore(StoreOrdering):
     """Applies the log of one data group, answers reads, and keeps the points in one directory.
 
     The runtime's thread applies plans, and begins and finishes jobs. Any thread may read. One job runs at a time, in

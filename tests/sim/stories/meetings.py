@@ -11,13 +11,12 @@ from unittest.mock import patch
 
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from tests.sim.stories.model import HOURS, database_of, hour_of
 
 WORK = (
-    *("flush", "merge", "split", "rewrite", "fold", "reclaim", "join", "summary"),
+    *("flush", "merge", "split", "rewrite", "fold", "reclaim", "ordering", "summary"),
     *("copy", "repair", "move", "Restart", "PowerCut", "Restore"),
 )
 """The events besides the steps of users. A new kind of job needs its name here, and a line in `Meetings.watching`."""
@@ -57,7 +56,6 @@ class Meetings:
             (StoreJobs, "begin_reclaim", self._reclaiming),
             (StoreJobs, "_finish_install", self._installed),
             (StoreMoves, "install", self._moved),
-            (FileSet, "with_joined", self._joined),
             (SummaryReader, "visible", self._summary_read),
         )
         with ExitStack() as stack:
@@ -86,9 +84,6 @@ class Meetings:
     def _moved(self, result, moves, number, content, *_):
         self.note_files("move", [file for database in content.databases for file in database.files])
 
-    def _joined(self, result, files, span, partitions):
-        self.note_files("join", [file for partition in partitions for file in partition.files])
-
     def _summary_read(self, visible, reader, summary):
         if visible is not None:
             self.note_files("summary", reader._reader.timeline.files.between(summary.index.first, summary.index.last))
@@ -104,6 +99,8 @@ def _observed(method, observer):
 
 
 def _kind_of(choice):
+    if choice.makes_tiles:
+        return "ordering"
     if choice.is_split:
         return "split"
     if choice.is_fold:

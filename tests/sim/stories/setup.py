@@ -9,7 +9,7 @@ from unittest.mock import patch
 from iotdb_cluster.cluster.datagroup import log_keeping
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.partition import rebalancing
-from iotdb_cluster.storage.timeseries.jobs import folds, joins
+from iotdb_cluster.storage.timeseries.jobs import folds
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.sim.cluster.thresholds import thresholds_of
 
@@ -100,8 +100,6 @@ class Setup:
             stack.enter_context(patch.object(log_keeping, "AWAITED_FACTOR", 1))
             # Most slots have no data, so more moves would only cost time.
             stack.enter_context(patch.object(rebalancing, "SLOTS_PER_MOVE", 4_096))
-            # A story has too few files for the usual gain of a join.
-            stack.enter_context(patch.multiple(joins, _LEAST_GAIN=2, _LEAST_EARLY_GAIN=2))
             if self.keeps_deletions:
                 stack.enter_context(patch.object(folds, "_DELETED_SHARE", inf))
             if self.is_sparse:

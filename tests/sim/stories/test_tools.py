@@ -71,7 +71,7 @@ def test_a_failure_shrinks_to_what_it_needs():
 
 def test_events_meet_only_on_the_same_data():
     meetings = Meetings()
-    meetings.note("join")
+    meetings.note("ordering")
     meetings.note_change("Write", [("root.a.d.s", 0), ("root.a.d.t", 1)])
     meetings.note("flush", "root.a", range(1))
     meetings.note("merge", "root.b")

@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from iotdb_cluster.storage.timeseries import store_space
-from iotdb_cluster.storage.timeseries.jobs import choice, flush, joins
+from iotdb_cluster.storage.timeseries.jobs import choice, flush
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
 from iotdb_cluster.storage.timeseries.parquet.file_facts import DeletedRows
@@ -204,18 +204,6 @@ def test_the_end_of_a_flush_searches_no_file_that_has_only_got_new_facts(monkeyp
         return job.finish
 
     assert [0, 0] == calls_at_two_ages(monkeypatch, FileSet, "__contains__", prepare)
-
-
-def test_a_join_around_a_stray_timestamp_does_not_look_at_all_history(monkeypatch):
-    def prepare(partitions):
-        files = files_of(aged(partitions))
-        history = [replace(file, min_time=file.min_time + 1024, max_time=file.max_time + 1024) for file in files]
-        stray = replace(next(iter(files)), name="stray")
-        with_stray = FileSet.of([stray, *history], files.settings)
-        return lambda: joins.joined_around(with_stray, stray.min_time)
-
-    young, old = calls_at_two_ages(monkeypatch, joins, "load_of", prepare)
-    assert young == old
 
 
 def test_the_choice_does_not_count_all_borders_that_a_file_crosses(monkeypatch):

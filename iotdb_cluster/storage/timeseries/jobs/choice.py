@@ -10,7 +10,6 @@ from itertools import chain, islice
 from math import inf
 
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, SWEPT_SHARE, FoldPolicy
-from iotdb_cluster.storage.timeseries.jobs.joins import joined_around
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
 from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
 from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
@@ -144,7 +143,8 @@ class Chooser:
             if found is not None:
                 break
         for usable in databases:
-            _record(usable.database, finished.get(usable.database.path, {}), self._round)
+            database = usable.database
+            database.files = database.files.with_states(finished.get(database.path, {}))
         left = next(_partitions_in(databases, states, self._round), None)
         if found is None and left is not None:
             return Survey(left[0].database.path)
@@ -157,8 +157,6 @@ class Chooser:
         """A partition is finished only if nothing that can pass has kept it from getting work."""
         had_room = most_bytes >= sum([file.size for file in work.files])
         was_limited = not (had_room and work.is_whole and self._merge_cells == self._most_cells)
-        if was_limited and work.partition.state is PartitionState.JOINED:
-            return PartitionState.JOINED
         if was_limited or work.is_filling or not supports(settings.format, Feature.STORED_PARTITIONS):
             return PartitionState.DEFERRED
         sweep = FoldPolicy()
@@ -246,17 +244,6 @@ def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> Survey
         database.files = database.files.with_states(deferred.get(database.path, {}))
     left = next(_partitions_in(databases, {PartitionState.CHANGED}, {}), None)
     return None if left is None else Survey(left[0].database.path)
-
-
-def _record(database: Database, states: Mapping[Partition, PartitionState], round_ends: dict[str, int]) -> None:
-    """Store the new states of partitions, and join those that have waited only for these. The round takes them next."""
-    files = database.files.with_states(states)
-    for partition, state in states.items():
-        if state is not partition.state and state in (PartitionState.TIDY, PartitionState.AWAITS_SWEEP):
-            before, files = files, joined_around(files, partition.first)
-            if files is not before:
-                round_ends[database.path] = max(round_ends[database.path], partition.first + 1)
-    database.files = files
 
 
 def next_split(

@@ -8,9 +8,9 @@ from iotdb_cluster.errors import Corruption, FileDamaged, JobFailed
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, are_wide, first_visible_series, pieces_of
-from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
-from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_compaction
+from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved, prove_compaction
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
@@ -106,15 +106,10 @@ class CompactionJob(Job):
         except JobFailed:
             self._place.remove_planned(self._planned)
             raise
-        # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
-        for file, index in written:
-            self._access.keep_index(file, index)
-        task.written = [surveyed(file, index) for file, index in written]
-        files = task.files.replaced(task.choice.files, task.written)
-        self._on_proved(task.choice.database, checksums, files)
-        catalog = task.base.with_files(task.choice.database, files)
-        root = replace(self._root, next_file=self._next_file, format=self._place.settings.format)
-        task.catalog = save_catalog(self._place.disk, self._place.directory, replace(catalog, root=root))
+        self._save(written, checksums)
+
+    def _save(self, written: Sequence[Indexed], checksums: FileChecksums) -> None:
+        save_compaction(self._place, self._task, self._access, self._on_proved, written, checksums, self._next_file)
 
     def _write_all(self) -> list[Indexed]:
         choice = self._task.choice
@@ -206,11 +201,12 @@ class CompactionJob(Job):
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task, settings = self._task, self._place.settings
-        plan = self._place.plan(task.choice.database, self._next_file, self._version, self._root, signature)
+        # A tile is never merged here. It stays a tile when it is split or written again.
+        is_tile = all(file.is_tile for file, _ in self._inputs)
+        plan = self._next_plan(signature, is_tile=is_tile)
+        row_target = max(self._inputs[0][1].row_groups) if is_tile else settings.rows_per_row_group_with(len(signature))
         files = [each for each in self._inputs if devices is None or not devices.isdisjoint(each[1].devices)]
         columns = task.widened.with_former_keys(signature)
-        self._planned.append(plan)
-        self._next_file += 1
 
         def select(rows: DeviceRows) -> DeviceRows:
             self._check_stop(0)
@@ -218,7 +214,7 @@ class CompactionJob(Job):
 
         def rows() -> Iterator[DeviceRows]:
             opened = self._opened_files()
-            deletions, row_target = self._root.deletions, settings.rows_per_row_group_with(len(signature))
+            deletions = self._root.deletions
             if are_wide(files, len(signature), settings):
                 merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
                 return merge.row_groups(signature, row_target, max(1, settings.piece_cells // row_target))
@@ -226,7 +222,17 @@ class CompactionJob(Job):
             piece_rows = settings.rows_per_piece_with(len(signature))
             return regrouped(merged(sources, piece_rows), row_target)
 
-        return write_data_file(self._place.disk, replace(plan, before_write=self._check_stop), rows)
+        return write_data_file(self._place.disk, plan, rows)
+
+    def _next_plan(self, signature: Signature, *, is_tile: bool) -> FilePlan:
+        plan = self._place.plan(self._task.choice.database, self._next_file, self._version, self._root, signature)
+        plan = replace(plan, name=self._name_of(self._next_file), before_write=self._check_stop, is_tile=is_tile)
+        self._planned.append(plan)
+        self._next_file += 1
+        return plan
+
+    def _name_of(self, number: int) -> str:
+        return file_name(number)
 
     def _opened_files(self) -> OpenedFiles:
         return OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
@@ -234,6 +240,29 @@ class CompactionJob(Job):
     def _check_stop(self, next_bytes: int) -> None:
         if self._should_stop(next_bytes):
             raise _Stopped
+
+
+def save_compaction(
+    place: StoreDirectory,
+    task: CompactionTask,
+    access: FileAccess,
+    on_proved: OnProved,
+    written: Sequence[Indexed],
+    checksums: FileChecksums,
+    next_file: int,
+) -> None:
+    """Make a catalog durable that names proved files instead of the chosen ones, and give it to the task."""
+    database = task.choice.database
+    root = replace(task.base.root, next_file=next_file, format=place.settings.format)
+    # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
+    for file, index in written:
+        access.keep_index(file, index)
+    deletions = [deletion for deletion in root.deletions if concerns(deletion, database)]
+    task.written = [surveyed(file, index, deletions, root.next_deletion - 1) for file, index in written]
+    files = task.files.replaced(task.choice.files, task.written)
+    on_proved(database, checksums, files)
+    catalog = replace(task.base.with_files(database, files), root=root)
+    task.catalog = save_catalog(place.disk, place.directory, catalog)
 
 
 def _has_series(schema: SchemaTree, device: str, key: ColumnKey) -> bool:

@@ -3,19 +3,21 @@
 Merged files get the greatest of their versions. So a merge takes all files of its partition from its least to its
 greatest version, and none of them may cross a border. Otherwise an overwritten point would return. It may leave out
 only files that share no device with its own. A file that is split or written again keeps its version.
+
+A tile takes part in no merge here. `ordering/` puts late points into their tiles.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby, islice, takewhile
-from math import inf
 
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy, IndexOf, span_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState, load_of
+from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, load_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
@@ -49,6 +51,8 @@ class Choice:
     """True if a move waits for it."""
     is_fold: bool = False
     """True if it is for late or deleted points (`folds.py`)."""
+    makes_tiles: bool = False
+    """True if the files are ordered by series (`ordering/`)."""
 
     @property
     def spans(self) -> tuple[Span, ...]:
@@ -114,11 +118,11 @@ class PartitionWork:
     @cached_property
     def _families(self) -> list[list[_Flush]]:
         """The flushes that may be merged with each other, newest first. Usually, that is all of the partition."""
-        is_large = sum([load_of(file).cells for file in self.files]) > self._settings.partition_cells
-        is_divided = is_large or self.partition.state is PartitionState.JOINED
-        families = _families_of(self.files, self._index_of) if is_divided else [self.files]
-        if self.partition.state is not PartitionState.JOINED:
-            families = [region for files in families for region in _regions_of(files, self._settings)]
+        families = [[file] for file in self.files if file.is_tile]
+        for files in _between_tiles(self.files):
+            is_large = sum([load_of(file).cells for file in files]) > self._settings.partition_cells
+            for related in _families_of(files, self._index_of) if is_large else [files]:
+                families += _regions_of(related, self._settings)
         return [self._flushes_of(files) for files in families if files]
 
     def _flushes_of(self, files: Sequence[DataFile]) -> list[_Flush]:
@@ -141,10 +145,9 @@ class PartitionWork:
                     yield list(adjacent)
 
     def merges(self) -> Iterator[Choice]:
-        """Runs of flushes with a similar size. Those of a joined partition are folds, so that they are rationed."""
-        if self.partition.state is not PartitionState.JOINED:
-            for flushes in self._mergeable():
-                yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
+        """Runs of flushes with a similar size."""
+        for flushes in self._mergeable():
+            yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
         """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left.
@@ -161,10 +164,7 @@ class PartitionWork:
                 yield self._choice([flush])
 
     def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
-        """Work that writes much for a small change: a join, late or deleted points, a new border, an earlier format."""
-        if self.partition.state is PartitionState.JOINED:
-            for flushes in self._mergeable():
-                yield from map(self._choice, _longest_runs(flushes, self._settings))
+        """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
         for flushes in self._families:
             yield from self._folds_of(flushes, policy, most_bytes)
 
@@ -193,6 +193,17 @@ class PartitionWork:
     def _choice(self, flushes: Sequence[_Flush]) -> Choice:
         files = tuple([each for flush in flushes for each in flush.files][::-1])
         return Choice(self.database, files, len(flushes), self._all_files)
+
+
+def _between_tiles(files: Sequence[DataFile]) -> Iterator[list[DataFile]]:
+    """Divide the files that are no tiles, so that no merge reaches across the version of a tile."""
+    versions = [file.version for file in files if file.is_tile]
+
+    def place_of(file: DataFile) -> tuple[int, int]:
+        return bisect_left(versions, file.version), bisect_right(versions, file.version)
+
+    for _, run in groupby((file for file in files if not file.is_tile), place_of):
+        yield list(run)
 
 
 def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[DataFile]]:
@@ -226,16 +237,6 @@ def _regions_of(files: list[DataFile], settings: StoreSettings) -> list[list[Dat
     return [*apart, rest]
 
 
-def _longest_runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:
-    """Neighbouring flushes of any size that fit into one merge."""
-    start = 0
-    while start < len(flushes):
-        run, _ = _similar(flushes, start, settings, inf)
-        if len(run) > 1:
-            yield run
-        start += len(run)
-
-
 def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> Iterator[list[_Flush]]:
     """Neighbouring flushes that are worth merging."""
     small = sum(not _is_large(flush, settings) for flush in flushes)
@@ -251,13 +252,10 @@ def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf)
         start += len(run)
 
 
-def _similar(
-    flushes: Sequence[_Flush], start: int, settings: StoreSettings, factor: float = _OLDER_FLUSH_FACTOR
-) -> tuple[list[_Flush], bool]:
+def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
     """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
 
-    None has more than `factor` times the cells of all newer ones together. So a file must grow a lot before its points
-    are written again.
+    None is much larger than all newer ones together. So a file must grow a lot before its points are written again.
     """
     first = flushes[start]
     run, size, cells = [first], first.size, first.cells
@@ -267,7 +265,7 @@ def _similar(
 
     for at in range(start + 1, len(flushes)):
         flush = flushes[at]
-        if flush.cells > factor * max(1, cells) or not fits(flush):
+        if flush.cells > _OLDER_FLUSH_FACTOR * max(1, cells) or not fits(flush):
             break
         run.append(flush)
         size += flush.size

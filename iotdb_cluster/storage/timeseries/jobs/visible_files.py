@@ -89,11 +89,12 @@ class VisibleFiles:
 
 
 def _related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
-    """Only files with common times and devices can replace each other's points. Each set keeps their order."""
+    """Only files with common times, devices and measurements can replace each other's points. Sets keep their order."""
     spans = [(file.min_time, file.max_time) for file, _ in files]
     for _, _, overlapping in overlapping_sets(sorted(range(len(files)), key=spans.__getitem__), spans.__getitem__):
-        for related, _ in connected_sets(overlapping, lambda at: files[at][1].devices):
-            yield [files[at] for at in sorted(related)]
+        for of_devices, _ in connected_sets(overlapping, lambda at: files[at][1].devices):
+            for related, _ in connected_sets(of_devices, lambda at: files[at][1].columns):
+                yield [files[at] for at in sorted(related)]
 
 
 class _Cursor:

@@ -27,6 +27,7 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import (
     halves,
     load_of,
     possible_times,
+    span_around,
 )
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BUCKETS
@@ -89,7 +90,8 @@ class Page:
 class FileSet:
     """The files of a database at one moment. Any thread may read it. Two sets are equal only if they are the same.
 
-    Invariant: partitions ascend and share no time, and each file is in the partition of its first time.
+    Invariant: partitions ascend and share no time, and each file is in the partition of its first time. No tile
+    crosses a border.
     """
 
     def __init__(self, settings: StoreSettings, pages: Iterable[Page] = ()) -> None:
@@ -228,7 +230,7 @@ class FileSet:
         partition = self.partition_at(span[0])
         if partition is None:
             return divided(span, list(loads), self._loads_before(span[0]), self.settings)
-        if not loads or partition.state is PartitionState.JOINED:
+        if not loads:
             return [span]
         return divided(span, [*map(load_of, partition.files), *loads], [], self.settings)
 
@@ -280,7 +282,22 @@ class FileSet:
 
         A file may be both removed and added, with other facts.
         """
-        removed, added = list(removed), list(added)
+        added = list(added)
+        files = self
+        for tile in (file for file in added if file.is_tile):
+            files = files._without_borders(tile.min_time, tile.max_time)
+        return files._replaced(list(removed), added, state)
+
+    def _without_borders(self, first: int, last: int) -> "FileSet":
+        """The set with one partition for some times. A tile of a copy or a move may meet shorter partitions here."""
+        if not self.pages or last <= self.span_at(first)[1]:
+            return self
+        span = span_around(first, last, self.settings)
+        partitions = [each for each in self.partitions_between(*span) if each.first >= span[0]]
+        files = sorted([file for partition in partitions for file in partition.files], key=OLDEST_FIRST)
+        return self.with_partitions(partitions, [Partition(*span, tuple(files))])
+
+    def _replaced(self, removed: list[DataFile], added: list[DataFile], state: PartitionState | None) -> "FileSet":
         gone = {file.name for file in removed}
         touched = {each.span: each for each in self._partitions_of([*removed, *added])}
         files = {span: [file for file in each.files if file.name not in gone] for span, each in touched.items()}
@@ -309,9 +326,6 @@ class FileSet:
     ) -> Iterator[Partition]:
         """The partitions for all files that begin in a span."""
         files.sort(key=OLDEST_FIRST)
-        if old is not None and old.state is PartitionState.JOINED:
-            yield replace(old, files=tuple(files))
-            return
         if state is None:
             state = PartitionState.CHANGED if old is None else old.state
         earlier = self._loads_before(span[0]) if old is None else []
@@ -326,11 +340,6 @@ class FileSet:
     def with_states(self, states: Mapping[Partition, PartitionState]) -> "FileSet":
         changed = {partition: state for partition, state in states.items() if state is not partition.state}
         return self.with_partitions(changed, [replace(partition, state=state) for partition, state in changed.items()])
-
-    def with_joined(self, span: Span, partitions: Sequence[Partition]) -> "FileSet":
-        """The set with one partition in place of all those within a span."""
-        files = sorted([file for partition in partitions for file in partition.files], key=OLDEST_FIRST)
-        return self.with_partitions(partitions, [Partition(*span, tuple(files), PartitionState.JOINED)])
 
     def with_partitions(self, removed: Iterable[Partition], added: Iterable[Partition]) -> "FileSet":
         """The set with other partitions. The added ones share no time with each other, or with those that stay."""

@@ -17,7 +17,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 KINDS_MAX = 32
-"""A partition whose kinds of device have files of their own may hold so many times `partition_cells`."""
+"""A partition that release 0.8 has joined, with files for each kind, may hold so many times `partition_cells`."""
 
 
 class PartitionState(IntEnum):
@@ -28,7 +28,7 @@ class PartitionState(IntEnum):
     DEFERRED = 1
     """It needs no merge now. It may need a fold or more room, or it is still being filled."""
     JOINED = 2
-    """It has replaced shorter partitions, and their files are not all merged yet. Meanwhile it is not halved."""
+    """Only release 0.8 has set it, while it merged a joined partition kind by kind. It counts as `DEFERRED`."""
     AWAITS_SWEEP = 3
     """It has so few late or deleted points that only a sweep folds them."""
     TIDY = 4
@@ -60,13 +60,14 @@ class Load(NamedTuple):
     last: int
     cells: int
     kind: int = 0
+    is_tile: bool = False
 
 
 def load_of(file: DataFile) -> Load:
     """Without facts, the least possible load. A partition that is too long is halved later, at no cost."""
     if file.facts is None:
-        return Load(file.min_time, file.max_time, file.rows)
-    return Load(file.min_time, file.max_time, file.facts.cells, file.facts.kind)
+        return Load(file.min_time, file.max_time, file.rows, is_tile=file.is_tile)
+    return Load(file.min_time, file.max_time, file.facts.cells, file.facts.kind, file.is_tile)
 
 
 def shortest_length(settings: StoreSettings) -> int:
@@ -85,12 +86,15 @@ def halves(span: Span) -> tuple[Span, Span]:
     return (first, middle - 1), (middle, last)
 
 
-def doubled(span: Span) -> Span:
-    """The span of which this one is a half. It lies on the same side of time 0."""
-    first, last = span
-    length = 2 * (last - first + 1)
-    start = first - first % length
-    return start, start + length - 1
+def span_around(first: int, last: int, settings: StoreSettings) -> Span:
+    """The shortest span with both times that comes from halving."""
+    span = all_time(settings)
+    while span[1] - span[0] >= shortest_length(settings):
+        left, right = halves(span)
+        if first <= left[1] < last:
+            break
+        span = left if last <= left[1] else right
+    return span
 
 
 def possible_times(span: Span) -> Span:
@@ -111,6 +115,7 @@ class _Loads:
     def __init__(self, loads: list[Load]) -> None:
         self.loads = loads
         self.cells = sum([load.cells for load in loads])
+        self.tiles = sum([load.is_tile for load in loads])
         self._first = min([load.first for load in loads], default=0)
         self._last = max([load.last for load in loads], default=0)
 
@@ -141,7 +146,8 @@ def _divided(span: Span, own: _Loads, earlier: _Loads, settings: StoreSettings) 
     left, right = halves(span)
     in_left = own.within(left)
     in_right = own.within(right)
-    if _is_stored_by_kind(own, own.cells - in_left.cells - in_right.cells, settings):
+    would_cut_tile = in_left.tiles + in_right.tiles < own.tiles
+    if would_cut_tile or _is_stored_by_kind(own, own.cells - in_left.cells - in_right.cells, settings):
         return [span]
     # These are lists, because a generator would pass each border up through some sixty levels.
     return _divided(left, in_left, earlier, settings) + _divided(right, in_right, in_left, settings)

@@ -1,15 +1,19 @@
-"""Old partitions with many small files are joined, and merged kind by kind."""
+"""Release 0.8 has joined old partitions, and merged them kind by kind. They stay so until they are ordered."""
 
 from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
+from iotdb_cluster.storage.timeseries.parquet.catalog import save_catalog
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_9
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle, times_of, write_rows
-from tests.storage.timeseries.conftest import Bench
+from tests.storage.timeseries.conftest import DIRECTORY, Bench
+from tests.storage.timeseries.ordered import order, tiles_of
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
 
@@ -21,16 +25,22 @@ SETTINGS = StoreSettings(
 """Four devices fill a partition in 4 ms. One of them alone would need 16 ms."""
 
 
-def plant(cluster_format=NEWEST_FORMAT):
+def plant():
     """Each device has a measurement of its own, and so a file of its own in each partition."""
-    bench = Bench(MemoryDisk(), replace(SETTINGS, format=cluster_format))
+    bench = Bench(MemoryDisk(), replace(SETTINGS, format=FORMAT_9, partition_cells=1_000))
     for plc in PLCS:
         bench.device(f"root.sg.{plc}", **{f"{plc}_v": DataType.INT64})
-    for times in (range(first, first + 4) for first in range(0, END, 4)):
+    partitions = []
+    for first, last in sorted(set(JOINED)):
         for plc in PLCS:
-            write_rows(bench, plc, times, f"{plc}_v")
+            write_rows(bench, plc, range(first, last + 1), f"{plc}_v")
         bench.flush()
-    assert END == len(bench.data_paths)
+        files = tuple(file for file in bench.store.data_files() if file.min_time == first)
+        partitions.append(Partition(first, last, files, PartitionState.JOINED))
+    joined = FileSet(SETTINGS).with_partitions((), partitions)
+    save_catalog(bench.disk, DIRECTORY, bench.store._catalog.with_files("root.sg", joined))
+    bench.settings = SETTINGS
+    bench.reopen()
     return bench
 
 
@@ -49,43 +59,16 @@ def assert_whole(bench):
 JOINED = [(0, 15)] * 4 + [(16, 31)] * 4 + [(32, 35)] * 4
 
 
-def test_each_kind_gets_files_as_large_as_a_partition_of_one_kind():
+def test_joined_partitions_are_ordered_like_others():
     bench = plant()
-    assert [] == settle(bench, may_fold=False)
-    jobs = settle(bench)
-    assert JOINED == spans_of(bench)
-    assert [4] * 8 == [len(job._task.choice.files) for job in jobs if hasattr(job._task, "choice")]
-    assert_whole(bench)
-
-
-def test_no_partition_is_joined_before_the_cluster_has_format_9():
-    bench = plant(FORMAT_8)
-    settle(bench)
-    assert END == len(bench.data_paths)
-    bench.store.use_format(NEWEST_FORMAT)
-    settle(bench)
-    assert JOINED == spans_of(bench)
-
-
-def test_a_join_goes_on_after_a_restart():
-    bench = plant()
-    while len(bench.data_paths) == END:
-        job = bench.store.begin_compaction(may_fold=True)
-        job.run()
-        job.finish()
+    bench.settings = replace(SETTINGS, span_partitions=8, least_span_partitions=2)
     bench.reopen()
-    assert PartitionState.JOINED in states_of(bench)
-    settle(bench)
-    assert JOINED == spans_of(bench)
+    present = bench.store.history.present("root.sg")
+    for period in present.periods_from(LEAST_TIME):
+        bench.store.history.checksums_of("root.sg", present.widened).computed(period)
+    order(bench)
+    assert [(0, 31)] * 4 == [(file.min_time, file.max_time) for file in tiles_of(bench)]
     assert_whole(bench)
-
-
-def test_a_join_waits_for_room():
-    bench = plant()
-    settle(bench, most_bytes=100)
-    assert END == len(bench.data_paths)
-    settle(bench)
-    assert JOINED == spans_of(bench)
 
 
 def test_a_late_point_rewrites_only_its_own_kind():
@@ -113,10 +96,13 @@ def test_files_of_different_kinds_are_merged_together_if_they_share_a_device():
     database = bench.store._state.databases["root.sg"]
     (partition,) = database.files.partitions()
     assert 2 == len({file.facts.kind for file in partition.files})
-    database.files = database.files.with_joined(partition.span, [partition])
+    # Only a partition that is too large is merged kind by kind.
+    bench.settings = replace(bench.settings, partition_cells=2, compact_at_tiers=2)
+    bench.reopen()
+    bench.store.begin_sweep()
     settle(bench)
     assert [(0, 2), (1, 3)] == read_all(bench.store, "root.sg.plc0.v")
-    assert 1 == len(bench.data_paths)
+    assert len(bench.data_paths) < 3
 
 
 @pytest.mark.parametrize("way", ["a restart", "a snapshot"])

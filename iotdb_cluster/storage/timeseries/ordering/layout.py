@@ -1,0 +1,106 @@
+"""Cuts the series of a span into tiles. The layout decides what a reader pays, never what it gets.
+
+A tile has neighbouring devices of one kind, with all their measurements. There are two exceptions. A wide or sparse
+device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by time.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby, pairwise
+from math import ceil
+from typing import NamedTuple
+
+from iotdb_cluster.storage.timeseries.parquet.format import Signature
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+
+SPARSE_FILL = 1 / 4
+"""With no more of its cells filled, most rows that a reader of one series decodes belong to other series."""
+
+_BANDS_MAX = 512
+"""A span has at most so many bands, because each file costs memory, and time at a start."""
+
+
+class DeviceLoad(NamedTuple):
+    """Estimates for one device in a span."""
+
+    device: str
+    cells: float
+    """The memory of its decoded rows, in values of 8 bytes."""
+    points: float
+    fill: float = 1
+    """The share of its cells that have a value."""
+    measurements: frozenset[str] | None = None
+    """Those with values. None stands for all of its kind."""
+
+
+class TileShape(NamedTuple):
+    """The series of a tile, or of so many `slices` of time with about the same number of rows."""
+
+    signature: Signature
+    loads: Sequence[DeviceLoad]
+    """Its devices in ascending order. For a band, the numbers count only its own measurements."""
+    group_rows: int
+    slices: int
+    is_band: bool = False
+
+    @property
+    def devices(self) -> frozenset[str]:
+        return frozenset([load.device for load in self.loads])
+
+
+def least_band_points(span_points: float, settings: StoreSettings) -> float:
+    return max(settings.band_points, span_points / _BANDS_MAX)
+
+
+def tile_shapes(
+    signature: Signature, loads: Sequence[DeviceLoad], span_points: float, settings: StoreSettings
+) -> Iterator[TileShape]:
+    """The tiles for ascending devices that may share a file. `span_points` counts the other devices, too."""
+    least_points = least_band_points(span_points, settings)
+    whole: list[DeviceLoad] = []
+    for load in loads:
+        if bands := _bands_of(signature, load, least_points, settings):
+            yield from bands
+        else:
+            whole.append(load)
+    group_rows = _group_rows(len(signature), settings)
+    for own in even_runs(whole, settings.tile_cells):
+        yield TileShape(signature, own, group_rows, _slices_of(own, settings))
+
+
+def even_runs(loads: Sequence[DeviceLoad], cells: int) -> Iterator[list[DeviceLoad]]:
+    """Divide devices into runs of about so many cells. A run that has grown a little stays one run."""
+    total = sum([load.cells for load in loads])
+    run_cells = total / max(1, round(total / cells))
+    numbered: list[tuple[float, DeviceLoad]] = []
+    before = 0.0
+    for load in loads:
+        numbered.append(((before + load.cells / 2) // run_cells, load))
+        before += load.cells
+    for _, run in groupby(numbered, lambda pair: pair[0]):
+        yield [load for _, load in run]
+
+
+def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, settings: StoreSettings) -> list[TileShape]:
+    """Empty for a device that stays whole."""
+    if load.points < 2 * least_points:
+        return []
+    keys = tuple([key for key in signature if load.measurements is None or key[0] in load.measurements])
+    width = settings.sparse_band_columns if load.fill <= SPARSE_FILL else settings.band_columns
+    count = min(ceil(len(keys) / width), int(load.points // least_points))
+    if count < 2:
+        return []
+    share = [load._replace(cells=load.cells / count, points=load.points / count)]
+    group_rows = _group_rows(len(keys), settings)
+    borders = [len(keys) * number // count for number in range(count + 1)]
+    slices = _slices_of(share, settings)
+    return [TileShape(keys[low:high], share, group_rows, slices, is_band=True) for low, high in pairwise(borders)]
+
+
+def _group_rows(device_columns: int, settings: StoreSettings) -> int:
+    """A reader of whole rows needs a row group of each band at once. So the limit counts all columns of the device."""
+    rows = max(settings.tile_group_cells // max(1, device_columns), settings.rows_per_row_group_with(device_columns))
+    return min(rows, settings.tile_group_rows, settings.rows_per_row_group)
+
+
+def _slices_of(loads: Sequence[DeviceLoad], settings: StoreSettings) -> int:
+    return max(1, round(max([load.cells for load in loads]) / settings.tile_cells))

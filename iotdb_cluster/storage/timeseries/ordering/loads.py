@@ -1,0 +1,78 @@
+"""Estimates by the indexes of some files how much each device has in them."""
+
+from collections.abc import Callable, Sequence
+from itertools import compress, pairwise
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.timeseries.jobs.folds import span_of
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, least_band_points
+from iotdb_cluster.storage.timeseries.parquet.format import Fill
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+
+_CELLS_PER_SPARSE_POINT = 4
+"""A decoded point of a sparse file has its row, its column and its time beside its value."""
+
+CountPoints = Callable[[Indexed, int], int]
+"""Reads a row group, and returns the number of its points."""
+
+
+def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: StoreSettings) -> dict[str, DeviceLoad]:
+    """Deleted and replaced points count, too."""
+    devices = sorted(set[str]().union(*[index.devices for _, index in files]))
+    places = {device: place for place, device in enumerate(devices)}
+    sums = np.zeros((len(devices), 3))
+    for source in files:
+        _, index = source
+        own = [places[device] for device in index.devices]
+        sums[own] += np.add.reduceat(_loads_of_parts(source, count_points), index.part_starts[:-1])
+    least_points = least_band_points(sums[:, 1].sum(), settings)
+    loads: dict[str, DeviceLoad] = {}
+    for device, (cells, points, used_cells) in zip(devices, sums.clip(1).tolist(), strict=True):
+        measurements = _measurements_of(device, files) if points >= least_points else None
+        loads[device] = DeviceLoad(device, cells, points, points / used_cells, measurements)
+    return loads
+
+
+def _loads_of_parts(source: Indexed, count_points: CountPoints) -> NDArray[np.float64]:
+    """For each part: its cells in memory, its points, and the cells of its columns that have values.
+
+    The index does not count the points of columns with gaps. The row group with most of them stands for all.
+    """
+    _, index = source
+    rows = index.parts.rows[:].astype(float)
+    fills = index.parts.fill[:]
+    in_full = rows * np.array([pattern.count(Fill.ALL) for pattern in index.fills])[fills]
+    with_gaps = rows * np.array([pattern.count(Fill.SOME) for pattern in index.fills])[fills]
+    points = in_full
+    if with_gaps.any():
+        row_groups = index.parts.row_group[:]
+        sample = int(np.bincount(row_groups, with_gaps).argmax())
+        is_sampled = row_groups == sample
+        share = (count_points(source, sample) - in_full[is_sampled].sum()) / with_gaps[is_sampled].sum()
+        points = in_full + share * with_gaps
+    cells = _CELLS_PER_SPARSE_POINT * points if index.is_sparse else rows * len(index.keys)
+    return np.column_stack((cells, points, in_full + with_gaps))
+
+
+def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
+    names: set[str] = set()
+    for _, index in files:
+        for fill in {part.fill for part in index.parts_of(device)}:
+            names.update(name for name, _ in compress(index.keys, map(Fill.NONE.__ne__, index.fills[fill])))
+    return frozenset(names)
+
+
+def time_slices(files: Sequence[Indexed], device: str, count: int) -> list[Span]:
+    """Divide all times of some files into at most so many spans, in which a device has about the same rows."""
+    first, last = span_of([file for file, _ in files])
+    parts = sorted((part.min_time, part.rows) for _, index in files for part in index.parts_of(device))
+    begins = {first}
+    if parts:
+        ends = np.cumsum([rows for _, rows in parts])
+        places = ends.searchsorted(ends[-1] * np.arange(1, count) // count, "right")
+        begins.update(parts[place][0] for place in places.tolist())
+    return [(begin, end - 1) for begin, end in pairwise([*sorted(begins), last + 1])]

@@ -1,0 +1,198 @@
+"""Chooses the files that are ordered next. It looks at all partitions, so no turn calls it."""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import accumulate
+from math import inf
+from typing import NamedTuple
+
+from iotdb_cluster.storage.timeseries.jobs.folds import IndexOf, span_of
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
+from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState, all_time, halves, load_of
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.helpers.sizes import MIB
+
+_SPAN_DAYS_MAX = 32
+"""A span of several partitions is not longer, so that a slow plant does not wait for years."""
+
+_LEAST_PARTITION_SHARE = 1 / 4
+"""A span with less of a full partition costs its readers little. Stray timestamps make such spans."""
+
+_LATE_SHARE = 1 / 4
+"""Files that came after the tiles of their partition wait for a sweep, unless they have so much of its size."""
+
+_INDEXES_MAX_BYTES = 128 * MIB
+"""A job holds the indexes of all its inputs. So very many devices shorten a span."""
+
+
+@dataclass(frozen=True, slots=True)
+class SpanLimits:
+    """What the node allows for one database at this moment. Times are in the unit of the cluster."""
+
+    most_bytes: float = inf
+    room_bytes: float = inf
+    """No job takes more. Only late points can make it take more than `most_bytes`."""
+    longest: float = inf
+    now: float = inf
+    """A span must have ended by this time. A stray timestamp in the future must not make it look complete."""
+    settled_version: float = inf
+    """Files from this version on are so new that more points may follow, as during an import."""
+    swept_version: float = -inf
+    """Files before this version were there at the last sweep."""
+
+
+class DueSpan(NamedTuple):
+    """Whole partitions, and all files with times of them, oldest first."""
+
+    span: Span
+    files: Sequence[DataFile]
+
+    @property
+    def unordered(self) -> list[DataFile]:
+        return [file for file in self.files if not file.is_tile]
+
+    @property
+    def is_of_earlier_release(self) -> bool:
+        """True if most of it is from before format 10. A late point does not change that."""
+        return 2 * _size_of([file for file in self.files if file.series is None]) > _size_of(self.files)
+
+
+def due_spans(files: FileSet, limits: SpanLimits) -> Iterator[DueSpan]:
+    """The spans that should be ordered, or whose tiles should take in late points. The latest one comes first."""
+    return _SpanSearch(files, limits).within(all_time(files.settings))
+
+
+def choose_ordering(
+    files: FileSet, limits: SpanLimits, is_allowed: Callable[[DueSpan], bool], index_of: IndexOf
+) -> Choice | None:
+    """The next job for the latest span that is due and allowed. Raise `FileDamaged`."""
+    for due in due_spans(files, limits):
+        is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))
+        if not (is_compacted and all(file.facts is not None for file in due.files) and is_allowed(due)):
+            continue
+        inputs = _first_files(due.unordered, min(limits.most_bytes, files.settings.span_bytes))
+        index_bytes = accumulate(index_of(file).memory_bytes for file in inputs)
+        if len(inputs) > 1 and any(size > _INDEXES_MAX_BYTES for size in index_bytes):
+            return choose_ordering(files, replace(limits, most_bytes=_size_of(inputs) - 1), is_allowed, index_of)
+        choice = _choice_in(due, inputs, files, index_of)
+        if _size_of(choice.files) <= limits.room_bytes:
+            return choice
+    return None
+
+
+def _choice_in(due: DueSpan, inputs: Sequence[DataFile], files: FileSet, index_of: IndexOf) -> Choice:
+    """A file that crosses a border of the span is split first, because its other points must keep their version."""
+    first, last = due.span
+    database = due.files[0].database
+    for file in due.files:
+        if file.min_time < first or last < file.max_time:
+            return Choice(database, (file,), partitioned_by=files)
+    chosen = _with_related(inputs, due.files, index_of)
+    return Choice(database, tuple(chosen), len({file.version for file in chosen}), makes_tiles=True)
+
+
+def _first_files(files: Sequence[DataFile], most_bytes: float) -> Sequence[DataFile]:
+    """As many as fit, but at least one."""
+    sizes = accumulate(file.size for file in files)
+    return files[: max(1, sum(size <= most_bytes for size in sizes))]
+
+
+def _with_related(inputs: Sequence[DataFile], files: Sequence[DataFile], index_of: IndexOf) -> list[DataFile]:
+    """Add each file that may have a point in common with an input, until none is left.
+
+    The new files get the greatest version of the inputs. That changes nothing for files without a common point.
+    """
+    names = {file.name for file in inputs}
+    others = [(file, index_of(file)) for file in files if file.name not in names]
+    chosen = list(inputs)
+    waiting = list(inputs)
+    while waiting and others:
+        file = waiting.pop()
+        related = _related_to((file, index_of(file)), others)
+        names.update(each.name for each in related)
+        others = [other for other in others if other[0].name not in names]
+        chosen += related
+        waiting += related
+    return sorted(chosen, key=OLDEST_FIRST)
+
+
+def _related_to(source: Indexed, others: Sequence[Indexed]) -> list[DataFile]:
+    file, index = source
+    devices = set(index.devices)
+    return [
+        other
+        for other, other_index in others
+        if file.min_time <= other.max_time and other.min_time <= file.max_time
+        if not devices.isdisjoint(other_index.devices) and not index.columns.keys().isdisjoint(other_index.columns)
+    ]
+
+
+class _SpanSearch:
+    """Halves all time, as the partitions do, until a span fits the limits. So the spans of all replicas nest."""
+
+    def __init__(self, files: FileSet, limits: SpanLimits) -> None:
+        self._files = files
+        self._limits = limits
+        self._settings = files.settings
+        self._partitions = list(files.partitions())
+        self._firsts = [partition.first for partition in self._partitions]
+
+    def within(self, span: Span) -> Iterator[DueSpan]:
+        first, last = span
+        members = self._partitions[bisect_left(self._firsts, first) : bisect_left(self._firsts, last + 1)]
+        if not members:
+            return
+        is_single = members[0].first == first and last <= members[0].last
+        if is_single or last - first < _SPAN_DAYS_MAX * self._settings.precision.per_day:
+            own = [file for partition in members for file in partition.files]
+            tiles = sum(file.is_tile for file in own)
+            if tiles == len(own):
+                return
+            if tiles and is_single and self._has_late_work(own):
+                yield DueSpan(span, self._files.between(first, last))
+            if not tiles and self._fits(own):
+                if self._is_ready(span, own, len(members)):
+                    yield DueSpan(span, self._files.between(first, last))
+                return
+        if not is_single:
+            for half in reversed(halves(span)):
+                yield from self.within(half)
+
+    def _fits(self, files: Sequence[DataFile]) -> bool:
+        settings, limits = self._settings, self._limits
+        first, last = span_of(files)
+        return (
+            _size_of(files) <= min(settings.span_bytes, limits.most_bytes, limits.room_bytes)
+            and _cells_of(files) <= settings.span_partitions * settings.partition_cells
+            and last - first < limits.longest
+        )
+
+    def _is_ready(self, span: Span, files: Sequence[DataFile], partition_count: int) -> bool:
+        """A span of a few short partitions is left as it is. Its series would hardly get longer runs."""
+        settings = self._settings
+        first, last = span
+        is_long = partition_count >= settings.least_span_partitions or last - first + 1 >= settings.precision.per_day
+        is_large = _cells_of(files) >= _LEAST_PARTITION_SHARE * settings.partition_cells
+        has_ended = last < min(self._limits.now, self._files.max_time)
+        return is_long and is_large and has_ended and self._have_settled(files)
+
+    def _has_late_work(self, files: Sequence[DataFile]) -> bool:
+        late = [file for file in files if not file.is_tile]
+        if any(file.version < self._limits.swept_version for file in late):
+            return True
+        return _size_of(late) >= _LATE_SHARE * _size_of(files) and self._have_settled(late)
+
+    def _have_settled(self, files: Sequence[DataFile]) -> bool:
+        return all(file.series is None or file.version < self._limits.settled_version for file in files)
+
+
+def _size_of(files: Sequence[DataFile]) -> int:
+    return sum([file.size for file in files])
+
+
+def _cells_of(files: Sequence[DataFile]) -> int:
+    return sum([load_of(file).cells for file in files])

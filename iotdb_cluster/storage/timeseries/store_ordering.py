@@ -1,0 +1,231 @@
+"""Orders one span of a store at a time, beside its other jobs (docs/internals/storage.md, "Ordering a span")."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from functools import partial
+
+from iotdb_cluster.storage.timeseries.history.periods import deletions_of, periods_of
+from iotdb_cluster.storage.timeseries.jobs.choice import Usable
+from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, span_of
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob, OrderingTask, SwitchJob
+from iotdb_cluster.storage.timeseries.ordering.spans import DueSpan, SpanLimits, choose_ordering, due_spans
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.pins import Pin
+from iotdb_cluster.storage.timeseries.read.database import Database
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
+from iotdb_cluster.types.formats import Feature, supports
+
+
+@dataclass(frozen=True, slots=True)
+class OrderingPlan:
+    """A choice, and the database as it was when the choice was made."""
+
+    choice: Choice
+    owner: Database
+    files: FileSet
+
+
+class _Stage(Enum):
+    WRITING = auto()
+    STOPPING = auto()
+    READY = auto()
+    SWITCHING = auto()
+
+
+@dataclass(slots=True)
+class _Ordering:
+    plan: OrderingPlan
+    task: OrderingTask
+    pins: list[Pin]
+    stage: _Stage = _Stage.WRITING
+
+
+class StoreOrdering(StoreJobs):
+    """The part of `GroupStore` that makes tiles. Its methods are for the runtime's thread, unless they say otherwise.
+
+    `plan_ordering` chooses the files, `begin_ordering` gives the job that writes the tiles, and `begin_switch` the one
+    that puts them into the catalog. Only that last one excludes other jobs.
+    """
+
+    _ordering: _Ordering | None = None
+    _attempts = 0
+    _swept_version = 0
+
+    @property
+    def is_ordering(self) -> bool:
+        """True from `begin_ordering` until the span is switched or given up. For any thread."""
+        return self._ordering is not None
+
+    @property
+    def next_version(self) -> int:
+        """All files so far have lower versions. For any thread."""
+        return self._manifest.next_version
+
+    def begin_sweep(self) -> None:
+        super().begin_sweep()
+        self._swept_version = self.next_version
+
+    # -- the choice, for any thread but the runtime's
+
+    def due_spans(self, database: str, limits: SpanLimits) -> list[DueSpan]:
+        """The spans that wait to be ordered. Some of them may not begin yet."""
+        owner = self._state.databases.get(database)
+        if owner is None:
+            return []
+        return [due for due in due_spans(owner.files, self._with_sweep(limits)) if not _is_expiring(due, owner)]
+
+    def plan_ordering(self, database: str, limits: SpanLimits, *, takes_earlier_releases: bool) -> OrderingPlan | None:
+        """Raise `FileDamaged` if an index cannot be read. The next plan leaves that span out."""
+        with self.history.pinned(database) as present:
+            if present is None:
+                return None
+            checksums = self.history.checksums_of(database, present.widened)
+            deletions = deletions_of(database, present.all_deletions)
+
+            def is_allowed(due: DueSpan) -> bool:
+                if _is_expiring(due, present.owner) or self.is_disputed(due.files) or not self._are_usable(due.files):
+                    return False
+                if not due.is_of_earlier_release:
+                    return True
+                # Only by their checksums can a backup tell that the tiles have the points of its own files.
+                periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
+                return takes_earlier_releases and all(checksums.known(period) is not None for period in periods)
+
+            choice = choose_ordering(present.files, self._with_sweep(limits), is_allowed, self._access.index_of)
+            return None if choice is None else OrderingPlan(choice, present.owner, present.files)
+
+    def is_disputed(self, files: Sequence[DataFile]) -> bool:
+        """True if another replica differs at times of some files. Tiles would extend the dispute to their span."""
+        first, last = span_of(files)
+        spans = self.history.disputes.by_database().get(files[0].database, ())
+        return any(span.first <= last and first <= span.last for span in spans)
+
+    def _with_sweep(self, limits: SpanLimits) -> SpanLimits:
+        by_flushes = self.next_version - self.next_version % SWEEP_EVERY_FLUSHES
+        return replace(limits, swept_version=max(self._swept_version, by_flushes))
+
+    def _are_usable(self, files: Sequence[DataFile]) -> bool:
+        paused = self.failed_jobs.paused
+        damaged = self._place.health.damaged
+        return not any(file.directory_path in paused or file.directory_path in damaged for file in files)
+
+    # -- writing
+
+    def begin_ordering(
+        self, plan: OrderingPlan, should_stop: Callable[[int], bool] = lambda next_bytes: False
+    ) -> OrderingJob | None:
+        """Begin to write the new files. None if the plan is outdated. See `CompactionJob` for `should_stop`."""
+        if self.is_ordering or not supports(self._place.settings.format, Feature.TILES) or not self._holds(plan):
+            return None
+        self._attempts += 1
+        task = OrderingTask(self._catalog, plan.owner.files, plan.choice, self._widened, attempt=self._attempts)
+        # Other jobs may drop the inputs and the schema file meanwhile.
+        ordering = _Ordering(plan, task, [task.files, *self._manifest.paths])
+        with self._state.lock:
+            self._state.pins.add(ordering.pins)
+        self._ordering = ordering
+
+        def must_stop(next_bytes: int) -> bool:
+            return ordering.stage is _Stage.STOPPING or not self._is_present(plan.owner) or should_stop(next_bytes)
+
+        return OrderingJob(
+            self._place,
+            task,
+            self._access,
+            on_finish=lambda: None,
+            on_end=partial(self._end_writing, ordering),
+            on_failure=partial(self._pause, plan.choice),
+            on_proved=partial(self._remember_checksums, task.widened),
+            should_stop=must_stop,
+        )
+
+    def _end_writing(self, ordering: _Ordering) -> None:
+        if ordering.task.proved is None or ordering.stage is _Stage.STOPPING:
+            self._give_up(ordering)
+        else:
+            ordering.stage = _Stage.READY
+
+    def stop_ordering(self) -> bool:
+        """Give up the span that is being ordered. False while a job still writes, so that the directory must stay."""
+        ordering = self._ordering
+        if ordering is not None and ordering.stage is _Stage.WRITING:
+            ordering.stage = _Stage.STOPPING
+        elif ordering is not None and ordering.stage is _Stage.READY:
+            self._give_up(ordering)
+        return not self.is_ordering
+
+    def _give_up(self, ordering: _Ordering) -> None:
+        self._submit(partial(self._remove_files, [file.directory_path for file, _ in ordering.task.proved or ()]))
+        self._end_ordering(ordering)
+
+    def _end_ordering(self, ordering: _Ordering) -> None:
+        self._unpin(ordering.pins)
+        self._ordering = None
+
+    def _usable_databases(self) -> list[Usable]:
+        """Compaction leaves the inputs alone. Otherwise one late point would make the span begin again."""
+        databases = super()._usable_databases()
+        if self._ordering is None:
+            return databases
+        inputs = {file.directory_path for file in self._ordering.plan.choice.files}
+        return [replace(usable, paused=usable.paused | inputs) for usable in databases]
+
+    # -- the switch
+
+    def begin_switch(self) -> SwitchJob | None:
+        """Begin to put finished files into the catalog. None if there are none. Raise `Busy` if another job runs."""
+        ordering = self._ordering
+        if ordering is None or ordering.stage is not _Stage.READY:
+            return None
+        self._check_idle()
+        if not self._holds(ordering.plan):
+            self._give_up(ordering)
+            return None
+        ordering.stage = _Stage.SWITCHING
+        owner = ordering.plan.owner
+        task = replace(ordering.task, base=self._catalog, files=owner.files)
+
+        def finish() -> None:
+            self._finish_compaction(task, owner)
+            self._end_ordering(ordering)
+
+        on_proved = partial(self._remember_checksums, task.widened)
+        job = SwitchJob(self._place, task, self._access, finish, self._end_job, on_proved)
+        self._job = job
+        return job
+
+    def _holds(self, plan: OrderingPlan) -> bool:
+        """True if the new files of a plan can still take the place of its inputs.
+
+        A file with a greater version wins against them as it did against the inputs, so flushes do not matter. No other
+        file of these times may have come or gone. An input that a flush has dropped takes its deletion along.
+        """
+        database = plan.choice.database
+        if not self._is_present(plan.owner) or database in self._moves.unnamed_databases or self.has_splits:
+            return False
+        span = span_of(plan.choice.files)
+        version = max(file.version for file in plan.choice.files)
+
+        def older_names(files: FileSet) -> list[str]:
+            return [file.name for file in files.between(*span) if file.version <= version]
+
+        files = plan.owner.files
+        return older_names(files) == older_names(plan.files) and self._are_usable(files.between(*span))
+
+    def _is_present(self, owner: Database) -> bool:
+        """A DROP and the install of a copy replace this object."""
+        return self._state.databases.get(owner.path) is owner
+
+
+def _is_expiring(due: DueSpan, owner: Database) -> bool:
+    """True if expiry has reached a span. Its files are about to be dropped, one after the other."""
+    return span_of(due.files)[0] <= owner.expired
+
+
+def _lies_in(files: Sequence[DataFile], due: DueSpan) -> bool:
+    """False for a period that reaches beyond the span. It may have further files, and is split first."""
+    first, last = span_of(files)
+    return due.span[0] <= first and last <= due.span[1]
