@@ -69,13 +69,25 @@ class GroupRescue:
     def _mended_manifest(self) -> Manifest:
         catalog = CatalogRescue(self._source.disk, self._original, self._meta.state.precision, self._findings)
         manifest, root, schema = catalog.run(self._log.snapshot, self._installs())
+        is_incomplete = manifest.awaited is not None
+        if is_incomplete:
+            self._report_incomplete(manifest)
+            self._is_exact = False
+            manifest = replace(manifest, awaited=None)
         if root is not RootState.INTACT:
             return self._without_root(manifest, root)
         if schema is None:
             self._report_schema(manifest)
             self._is_exact = False
             return self._with_series(manifest, SchemaTree())
-        return manifest
+        # The schema is that of the new time ranges. The old ones may have series that it lacks.
+        return self._with_series(manifest, schema) if is_incomplete else manifest
+
+    def _report_incomplete(self, manifest: Manifest) -> None:
+        self._findings.note_uncertain(
+            f"{self._source.disk.root} was catching up with {self._databases(manifest)}. It has the points from before "
+            "its absence, but only some of the later writes and deletions. The directory of another member has them all"
+        )
 
     def _installs(self) -> dict[int, EntryId]:
         entries = [entry for entry in self._log.entries if install_in(entry.kind, entry.body)]

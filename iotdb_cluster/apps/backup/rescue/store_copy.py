@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
@@ -54,6 +54,9 @@ class StoreCopy:
     def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
         settings = StoreSettings(precision=state.precision, format=state.format)
         self.store = GroupStore.open(scratch, directory, settings, lambda work: work())
+        if self.store.awaited is not None:
+            what = "it is incomplete, because a copy was replacing its files in steps"
+            raise Corruption(f"{directory}/{MANIFEST_FILE}", 0, what)
         assert state.bootstrap is not None, "a bootstrapped cluster has a bootstrap"
         first = state.bootstrap.table
         bootstrapped = first.slots_of(header) if header in first.identifiers else ()
