@@ -7,7 +7,7 @@ removed only after a manifest covers its end, because a replay may need them unt
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from math import inf
+from math import ceil, inf
 from threading import Lock
 
 from iotdb_cluster.errors import Busy, DiskNearlyFull
@@ -74,9 +74,11 @@ def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], ro
         elif file.facts is None:
             raise Busy(f"the files of {file.database} are still being read to find their buckets")
         elif not buckets.isdisjoint(file.facts.shares.buckets):
-            raise (Busy if file.size <= room else DiskNearlyFull)(
-                f"the files of {file.database} are still being divided for the move; "
-                f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
+            if file.size <= room:
+                raise Busy(f"the files of {file.database} are still being divided for the move")
+            raise DiskNearlyFull(
+                f"a file of {file.database} must be divided for the move, "
+                f"and the disk lacks {ceil((file.size - room) / MIB)} MB for that: make room"
             )
     return found
 

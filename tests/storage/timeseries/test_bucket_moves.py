@@ -445,7 +445,7 @@ def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
     replica.disk.files[path][10] ^= 1
     replica.compact(only_splits=True)
     assert replica.store.damage is not None
-    with pytest.raises(Busy, match="still being divided"):
+    with pytest.raises(Busy, match=r"still being divided for the move$"):
         replica.store.offer_move({DATABASE: move.buckets})
 
 
