@@ -127,6 +127,16 @@ struct DiskSpeed {
   3: required bool is_in_doubt
 }
 
+/** The memory that series take. */
+struct SeriesLoad {
+  /** its series_memory_limit_mb */
+  1: required i64 limit_bytes
+  /** of each data group that it leads, by header */
+  2: required map<i32, i64> group_bytes
+  /** of each undecided move out of these groups, by number */
+  3: required map<i64, i64> move_bytes
+}
+
 /** Which nodes answered a node's last probe, by identifier. */
 struct Links {
   1: required list<i32> answering
@@ -145,6 +155,10 @@ struct Links {
   8: optional bool is_copying
   /** format 9: bytes without a meaning, which make a probe larger than one packet */
   9: optional binary padding
+  /** format 10 */
+  10: optional SeriesLoad series_load
+  /** format 10: true while it cannot catch up, or cannot take what a change brings to it */
+  11: optional bool is_stalled
 }
 
 struct ReadIndexAnswer {

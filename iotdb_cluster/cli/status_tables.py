@@ -87,6 +87,9 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
     if status.zone_verdict is not None:
         console.print(status.zone_verdict, markup=False, soft_wrap=True)
     for node in status.nodes:
+        if kept_mb := round((node.kept_log_bytes or 0) / MIB):
+            text = f"{address_text((node.ip, node.meta_port))} keeps {kept_mb:,} MB of log for nodes that are behind"
+            console.print(f"{text}; it frees that space before its disk gets low", markup=False, soft_wrap=True)
         if (days := node.certificate_expiry_days) is not None:
             text = f"the certificate of {address_text((node.ip, node.meta_port))} expires in {days:.0f} days"
             console.print(text, markup=False)

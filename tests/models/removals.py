@@ -1,8 +1,9 @@
 """The ways out of a removal that lacks room (docs/internals/life-cycle.md, "Joining" and "The number of replicas").
 
 A node leaves a cluster with three replicas, and another one has no room for a further replica. The operator lowers the
-number of replicas, or replaces the full node, at any moment. The rules are pure functions, so the search runs the real
-ones. A change of members and a move are one step each; `membership.py` and `slot_move.py` search their insides.
+number of replicas, replaces the full node, or removes it while it runs, at any moment. The rules are pure functions, so
+the search runs the real ones. A change of members and a move are one step each; `membership.py` and `slot_move.py`
+search their insides.
 
 One group is slow: its leader acts on an old roster, and reports late. Groups only meet in the roster, so each search
 has one slow group, which keeps it small.
@@ -15,7 +16,8 @@ from typing import NamedTuple
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
-from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.roster import read_removal, remove_node_payload, replicas_payload
 from iotdb_cluster.storage.partition.moves import MoveBook
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.table import PartitionTable
@@ -26,6 +28,8 @@ RULES = {
     "fewer_replicas_overtake": "a lower number of replicas does not wait for a removal",
     "successor_overtakes": "the named successor of a silent node does not wait for a removal",
     "dead_node_overtakes": "the removal of a dead node does not wait for another one",
+    "stalled_node_overtakes": "nor does the removal of a node that responds, but cannot catch up",
+    "newcomer_relieves": "a new node does not wait for a removal if too few would stay without the stalled node",
 }
 
 LEAVING = 10
@@ -136,14 +140,17 @@ class Model:
     def meta_leader(self, state):
         roster = state.roster
         sources = frozenset(filter(roster.table.slots_of, roster.leaving))
-        relieving = frozenset() if self.without == "successor_overtakes" else frozenset({self.successor})
-        if due := next_meta_membership(roster, roster.membership, state.live, sources, state.dead, relieving):
+        if due := self.due_membership(state, sources):
             yield f"the meta group enters {due}", state.with_roster(roster.after_membership(due, INDEX))
         elif all(map(roster.is_settled_group, roster.groups)):
             for source in sources:
                 table = roster.table.with_owner(roster.table.slots_of(source), roster.staying[0])
                 moved = replace(roster, table=replace(table, previous=()))
                 yield f"the slots of {source} move", state.with_roster(moved)
+
+    def due_membership(self, state, sources):
+        relieving = frozenset() if self.without == "successor_overtakes" else frozenset({self.successor})
+        return next_meta_membership(state.roster, state.roster.membership, state.live, sources, state.dead, relieving)
 
     def group_leaders(self, state):
         for header, members in state.groups:
@@ -157,3 +164,29 @@ class Model:
                 yield f"group {header} enters {due}", after if is_slow else after.with_report(header)
             elif is_slow and not members.learners:
                 yield f"group {header} reports", state.with_report(header)
+
+
+class StalledModel(Model):
+    """The full node is never stopped, so the meta leader hears it. It is among the `dead`, since it takes no entry."""
+
+    def initial(self):
+        return super().initial()._replace(dead=frozenset({self.full}))
+
+    def steps(self, state):
+        return (step for step in super().steps(state) if step[0] != DEATH)
+
+    def replacing(self, state):
+        """As `addNode` and `removeNode`, in any order."""
+        roster = state.roster
+        if self.successor is not None and roster.node(self.successor) is None:
+            yield "a node is added", state.with_roster(roster.after_adding(_node(self.successor)))
+        stalled = frozenset() if self.without == "stalled_node_overtakes" else state.dead
+        with suppress(*REFUSALS):
+            request = remove_node_payload(_node(self.full))
+            entry = checked_change(request, roster, MoveBook(), state.live | state.dead, stalled)
+            node, is_urgent = read_all(read_removal, "REMOVE_NODE", entry.body)
+            yield "the full node is removed", state.with_roster(roster.after_removing(node, is_urgent=is_urgent))
+
+    def due_membership(self, state, sources):
+        stalled = frozenset() if self.without == "newcomer_relieves" else state.dead
+        return next_meta_membership(state.roster, state.roster.membership, state.live, sources, stalled=stalled)

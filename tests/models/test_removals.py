@@ -3,7 +3,7 @@
 import pytest
 
 from tests.models.explore import explore
-from tests.models.removals import DEATH, Model, fault_of, is_done
+from tests.models.removals import DEATH, Model, StalledModel, fault_of, is_done
 
 
 def search(model):
@@ -59,3 +59,20 @@ def test_the_search_finds_a_node_that_leaves_too_early(monkeypatch):
     monkeypatch.setattr("iotdb_cluster.storage.partition.roster.Roster.is_settled_group", lambda roster, record: True)
     monkeypatch.setattr("iotdb_cluster.storage.partition.roster.Roster.is_drained", lambda roster, node: True)
     assert ["a data group has lost its majority"] == list(search(Model(5, full=20, slow=40, successor=25)).violations)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("rule", "node_count", "added"), [("stalled_node_overtakes", 5, None), ("newcomer_relieves", 4, 25)]
+)
+def test_a_full_node_is_removed_while_it_runs_but_not_without_its_rule(rule, node_count, added):
+    check_ends_safely(StalledModel(node_count, full=20, slow=40, successor=added))
+    assert search(StalledModel(node_count, full=20, slow=40, successor=added, without=rule)).stuck is not None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("full", [20, 30, 40])
+@pytest.mark.parametrize("slow", [10, 20, 30, 40])
+def test_a_running_full_node_is_removed_wherever_it_and_the_slow_group_are(full, slow):
+    check_ends_safely(StalledModel(5, full, slow))
+    check_ends_safely(StalledModel(4, full, slow, successor=45))

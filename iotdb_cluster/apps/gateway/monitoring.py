@@ -143,6 +143,7 @@ MEANINGS = {
     "series_memory_limit_bytes": "With so much memory for series, new ones are refused.",
     "series_by_tag": "Series of the largest paths, by the tag in which they differ most. 'status' names the paths.",
     "log_bytes": "Size of the Raft log on disk.",
+    "kept_log_bytes": "Further log on disk, which the node keeps for members that are off or far behind.",
     "points_applied_total": "Points that the node's replicas applied from the log. A start applies some again.",
     "process_start_time_seconds": "When the node started, in seconds since 1970.",
     "process_cpu_seconds_total": "CPU time of the node.",
@@ -161,6 +162,7 @@ def _gauges(report: Report) -> Iterator[Sample]:
     yield Sample("slots_to_move", {}, report.slots_to_move)
     yield Sample("disk_free_bytes", {}, report.disk_free_bytes)
     yield Sample("disk_reserve_bytes", {}, report.disk_reserve_bytes)
+    yield Sample("kept_log_bytes", {}, report.kept_log_bytes)
     if report.quorum_ms is not None:
         yield Sample("quorum_seconds", {}, report.quorum_ms / 1000)
     for group in report.groups:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
-from iotdb_cluster.client.admin.health import learner_checks, move_checks
+from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
 from iotdb_cluster.client.admin.health.survey import Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import MB, describe_moves
@@ -80,7 +80,7 @@ class _Watch:
         if report is None or time.monotonic() - self._surveyed_at_s < REASONS_S:
             return
         survey = survey_from(report)
-        checks = (learner_checks.stuck, learner_checks.waiting, move_checks.stuck)
+        checks = (learner_checks.stuck, learner_checks.waiting, move_checks.stuck, series_checks.change_waits)
         reasons = [finding.message for check in checks for finding in check(survey)]
         for reason in reasons:
             if reason not in self._reasons:

@@ -59,6 +59,8 @@ class NodeStatus:
     disk_free_bytes: int | None = None
     unprepared_files: int | None = None
     """The data files that wait for a summary or for compaction. After an upgrade or a copy, they may be all."""
+    kept_log_bytes: int | None = None
+    """The log that it keeps on its disk for members that are off or far behind."""
     pending_files: dict[str, int] | None = None
     """About how many data files wait for each kind of background work."""
 
@@ -412,6 +414,7 @@ def _node_status(node: Node, survey: Survey) -> NodeStatus:
         zone=zones_in(survey)[node.identifier],
         disk_free_bytes=None if report is None else report.disk_free_bytes,
         unprepared_files=None if report is None else report.unprepared_files,
+        kept_log_bytes=None if report is None else report.kept_log_bytes,
         pending_files=None if report is None else report.pending_files,
     )
 

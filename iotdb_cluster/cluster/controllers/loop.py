@@ -1,5 +1,7 @@
 """The control loop of a node: it calls the other controllers in order (docs/internals/life-cycle.md)."""
 
+from functools import partial
+
 import structlog
 
 from iotdb_cluster.cluster.controllers.cluster_format import raise_format
@@ -9,6 +11,7 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
@@ -61,6 +64,8 @@ class ControlLoop:
         introductions: Introductions,
         series_room: SeriesRoom,
     ) -> None:
+        self._context = context
+        self._copies = copies
         self._introductions = introductions
         self._cluster = cluster
         self._groups = groups
@@ -71,7 +76,10 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
-        self.reachability = Reachability(context, series_room, copies.copied_bytes)
+        self._series_fit = SeriesFit(context, cluster, groups)
+        self.reachability = Reachability(
+            context, series_room, self._series_fit, copies.copied_bytes, self._refuses_data
+        )
         self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
         self._moves = MoveController(context, copies, self._reports, self.reachability)
         self._planner = MovePlanner(context, self.reachability, moves)
@@ -128,6 +136,9 @@ class ControlLoop:
         meta = self._cluster.member
         return [*self._groups] if meta is None else [*self._groups, meta]
 
+    def _refuses_data(self) -> bool:
+        return self._copies.waits_for_room() or any(member.cannot_catch_up for member in self._groups)
+
     # -- members -----------------------------------------------------------------------------------------------------
 
     def _advance_meta_membership(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
@@ -146,7 +157,9 @@ class ControlLoop:
         moving = self._planner.moving_headers(meta, roster)
         caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
         relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
-        due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving)
+        due = next_meta_membership(
+            roster, membership, caught_up, moving, silent, relieving, self._context.stalled_nodes
+        )
         if due is not None:
             _change_membership(meta, due)
         return due is None
@@ -159,7 +172,8 @@ class ControlLoop:
         if membership is None or record is None:
             return False
         caught_up = self._caught_up(member.raft, now_ms) | {member.raft.me}
-        due = next_group_membership(membership, roster.wanted_members(header), caught_up)
+        admits = partial(self._series_fit.admits_replica, roster, member)
+        due = next_group_membership(membership, roster.wanted_members(header), caught_up, admits)
         if due is not None:
             _change_membership(member, due)
             return False

@@ -300,6 +300,13 @@ class DataGroupMember(RaftMember):
         report = self._hooks.receiver.reports().get(NodeId(self.group))
         return report is not None and report.lacks_room
 
+    @property
+    def cannot_catch_up(self) -> bool:
+        """True while this replica refuses inserts, or its last copy has failed."""
+        copy = self._hooks.receiver.reports().get(NodeId(self.group))
+        has_failed_copy = copy is not None and (copy.has_failed or copy.lacks_room)
+        return has_failed_copy or self.room.spare_bytes() < 0 or self.flushing.is_stuck
+
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)
 

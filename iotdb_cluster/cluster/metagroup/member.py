@@ -157,7 +157,8 @@ class MetaGroupMember(RaftMember):
         if self._leads_since_ms is None or now_ms - self._leads_since_ms < window_ms:
             raise LeaderTooNew("the meta group has a new leader, which does not know yet who is alive: ask again")
         live = {peer for peer, seen in self.raft.progress.items() if seen.last_contact_ms > now_ms - window_ms}
-        return checked_change(payload, self.state.roster, self.state.moves, frozenset(live | {self.raft.me}))
+        live.add(self.raft.me)
+        return checked_change(payload, self.state.roster, self.state.moves, frozenset(live), self.context.stalled_nodes)
 
     async def catch_up(self, deadline: Deadline) -> None:
         """Wait until this member has applied all that was acknowledged before.

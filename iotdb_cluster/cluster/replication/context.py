@@ -59,6 +59,8 @@ class Context:
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()
     """The nodes that reads avoid: those that have found their disks slow, or their links bad."""
+    stalled_nodes: frozenset[NodeId] = frozenset()
+    """The nodes that have said in their last probes that they cannot catch up, maybe including this one."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False

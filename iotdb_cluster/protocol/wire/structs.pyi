@@ -233,6 +233,8 @@ class Links(_Struct):
     spare_series_bytes: int | None = ...
     is_copying: bool | None = ...
     padding: bytes | None = ...
+    series_load: SeriesLoad | None = ...
+    is_stalled: bool | None = ...
 
 class Node(_Struct):
     ip: str
@@ -372,6 +374,11 @@ class SchemaVersionAnswer(_Struct):
 class SendSnapshotRequest(_Struct):
     snapshotBytes: bytes
     header: Node | None = ...
+
+class SeriesLoad(_Struct):
+    limit_bytes: int
+    group_bytes: dict[int, int]
+    move_bytes: dict[int, int]
 
 class ServerProperties(_Struct):
     version: str

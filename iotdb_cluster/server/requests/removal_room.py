@@ -29,6 +29,8 @@ async def check_room(context: Context, reachability: Reachability, state: MetaSt
     if not missing or not await _is_alive(context, removed):
         return
     if roster.change_under_way or state.moves.records or state.placement.due:
+        if context.stalled_nodes == {removed.identifier}:
+            return  # That change may wait for this very node, so the estimate would never become certain.
         raise ChangeRunning("data is still moving: try again when that is done")
     lacks = ", ".join(f"{address_text(node.meta_address)} lacks {mb} MB" for node, mb in missing.items())
     raise DiskNearlyFull(

@@ -27,7 +27,7 @@ from iotdb_cluster.protocol.rpc.transport import Invocation
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.history import CommittedHistory, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
-from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance
+from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance, SeriesLoad
 
 E = TypeVar("E", bound=IntEnum)
 
@@ -258,6 +258,16 @@ def links_struct(links: Links) -> structs.Links:
         disk_speed=None if links.disk_speed is None else _disk_speed_struct(links.disk_speed),
         spare_series_bytes=links.spare_series_bytes,
         is_copying=links.is_copying or None,
+        series_load=None if links.series_load is None else _series_load_struct(links.series_load),
+        is_stalled=links.is_stalled or None,
+    )
+
+
+def _series_load_struct(load: SeriesLoad) -> structs.SeriesLoad:
+    return structs.SeriesLoad(
+        limit_bytes=load.limit_bytes,
+        group_bytes=dict(sorted(load.group_bytes.items())),
+        move_bytes=dict(sorted(load.move_bytes.items())),
     )
 
 
@@ -271,6 +281,7 @@ def links_of(links: structs.Links) -> Links:
     reluctance = next((each for each in Reluctance if each == (links.reluctance or 0)), max(Reluctance))
     told = links.disk_speed
     speed = None if told is None else DiskSpeed(told.usual_ms, told.stall_ms, told.is_in_doubt)
+    load = links.series_load
     return Links(
         answering,
         silent,
@@ -280,4 +291,6 @@ def links_of(links: structs.Links) -> Links:
         speed,
         links.spare_series_bytes,
         bool(links.is_copying),
+        None if load is None else SeriesLoad(load.limit_bytes, load.group_bytes, load.move_bytes),
+        bool(links.is_stalled),
     )

@@ -61,7 +61,7 @@ class ArchiveFile:
 
 
 class LogArchive:
-    """The files of one group's archive. Use it in turns; only `read` is for any thread.
+    """The files of one group's archive. Use it in turns; only `read` and `size_bytes` are for any thread.
 
     Invariant: the files follow each other without a gap. `submit` writes and removes them in the order of the calls.
     """
@@ -84,6 +84,10 @@ class LogArchive:
     @property
     def last_index(self) -> LogIndex:
         return self._files[-1].last
+
+    @property
+    def size_bytes(self) -> int:
+        return sum([file.size for file in self._files.copy()])
 
     def bytes_after(self, index: LogIndex) -> int:
         """The size of the files that have entries after `index`."""

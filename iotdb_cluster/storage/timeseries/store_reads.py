@@ -158,6 +158,11 @@ class StoreReads:
         """The estimated memory of the series, without their points."""
         return self._state.schema.size_bytes
 
+    def series_bytes_of(self, database: str) -> int:
+        """A part of `series_bytes`. Measurements that several databases share count for only one of them."""
+        branch = self._state.schema.branches.get(database)
+        return 0 if branch is None else max(0, branch.size_bytes)
+
     def crowds(self) -> list[Crowd]:
         """The paths that have most of `series_bytes`."""
         with self._state.lock:

@@ -1,5 +1,6 @@
 """What a node tells the others about its connections, its disk and its memory."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 
@@ -31,6 +32,17 @@ class DiskSpeed:
 
 
 @dataclass(frozen=True, slots=True)
+class SeriesLoad:
+    """A node's limit on the memory for series, and how much of it the groups take that the node leads."""
+
+    limit_bytes: int
+    group_bytes: Mapping[int, int]
+    """By header."""
+    move_bytes: Mapping[int, int]
+    """The part that each undecided move takes out of these groups, by its number."""
+
+
+@dataclass(frozen=True, slots=True)
 class Links:
     """The nodes that answered its last probe on both ports, and those that did not. A new member is in neither."""
 
@@ -47,3 +59,7 @@ class Links:
     """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""
     is_copying: bool = False
     """Files of a move have arrived there in its last round. False before `Feature.LINK_PROBES`."""
+    series_load: SeriesLoad | None = None
+    """None before `Feature.NODE_LOADS`."""
+    is_stalled: bool = False
+    """It cannot catch up, or cannot take what a change brings to it. False before `Feature.NODE_LOADS`."""

@@ -479,6 +479,10 @@ class Report:
     """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
+    kept_log_bytes: int = 0
+    """The entries that the node keeps in archives for members that are off or far behind."""
+    needed_series_bytes: int = 0
+    """While a change waits for the node's memory: what its series would take afterwards. Otherwise 0."""
     failed_compactions: tuple[FailedJobReport, ...] = ()
     failed_flushes: tuple[FailedJobReport, ...] = ()
     pending_files: dict[str, int] = field(default_factory=dict)

@@ -77,6 +77,7 @@ CHECKS = (
     Check("move_stuck", Severity.FAULT, move_checks.stuck),
     Check("purge_stuck", Severity.FAULT, group_checks.purge_stuck),
     # A fault would hold up the restarts that raise the limit.
+    Check("series_do_not_fit", Severity.WARNING, series_checks.change_waits),
     Check("series_at_limit", Severity.WARNING, series_checks.at_limit),
     Check("clock_jumped", Severity.WARNING, clock_checks.jumped),
     Check("clock_behind", Severity.WARNING, clock_checks.behind),

@@ -23,12 +23,21 @@ def stuck(survey: Survey) -> Iterator[Finding]:
             node: view for node, report in survey.reports.items() for view in report.moves if view.number == move.number
         }
         idle_ms = min((view.idle_ms for view in views.values() if view.idle_ms is not None), default=0)
+        if _waits_for_memory(survey, move):
+            continue
         if idle_ms >= STUCK_MS and not _may_progress_unseen(survey, move, views):
             yield Finding(
                 f"move {move.number}",
                 f"Move {move.number} from {group_name(move.source)} to {group_name(move.target)} has made no progress "
                 f"for {duration_text(idle_ms / 1000)} in the state '{move.state}'. {_why(survey, move, views)}.",
             )
+
+
+def _waits_for_memory(survey: Survey, move: MoveReport) -> bool:
+    """`series_do_not_fit` tells of that. A fault would hold up the restart that ends the wait."""
+    gaining = set(_voters(survey, move.target)) - set(_voters(survey, move.source))
+    is_short = any(report.needed_series_bytes for node, report in survey.reports.items() if node in gaining)
+    return is_short and move.state == "copying"
 
 
 def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:

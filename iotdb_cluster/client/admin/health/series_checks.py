@@ -1,6 +1,7 @@
 """Series that fill the memory of a node, and the paths that have most of them."""
 
 from collections.abc import Iterator
+from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
 from iotdb_cluster.client.admin.health.survey import Survey
@@ -31,6 +32,17 @@ def near_limit(survey: Survey) -> Iterator[Finding]:
         if _WARNING_SHARE <= _share(report.series) < _FULL_SHARE:
             yield about_node(
                 report.node, f"has many series, and will refuse new ones at its limit: {_use(report.series)}"
+            )
+
+
+def change_waits(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.needed_series_bytes:
+            yield about_node(
+                report.node,
+                f"would need {ceil(report.needed_series_bytes / MIB)} MB for series, but its series_memory_limit_mb is "
+                f"{report.series.limit_bytes // MIB}, so the change of nodes, replicas or groups waits. "
+                "Restart it with more memory or a higher limit, delete series, or remove this node.",
             )
 
 

@@ -2,7 +2,7 @@
 
 Raft keeps a leader that reaches a majority, although other nodes cannot send it their writes. So the nodes probe each
 other, and pass on what they found. The probes also tell how fast each disk is, how much room each node has, which
-nodes copy files, and which are reluctant to lead.
+nodes copy files or cannot catch up, and which are reluctant to lead.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.controllers.leaders import partial_cuts
 from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
 from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
+from iotdb_cluster.cluster.controllers.members.series_fit import SeriesFit
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -48,8 +49,17 @@ class Reachability:
     `exchange` and `link_reports` are for any thread, the others are called in a turn.
     """
 
-    def __init__(self, context: Context, series_room: SeriesRoom, copied_bytes: Callable[[], int]) -> None:
-        """`copied_bytes` grows while files of moves arrive here."""
+    def __init__(
+        self,
+        context: Context,
+        series_room: SeriesRoom,
+        series_fit: SeriesFit,
+        copied_bytes: Callable[[], int],
+        refuses_data: Callable[[], bool],
+    ) -> None:
+        """`copied_bytes` grows while files of moves arrive here. `refuses_data` is true while a replica takes none."""
+        self.series_fit = series_fit
+        self._refuses_data = refuses_data
         self._copied_bytes = copied_bytes
         self._last_copied_bytes = 0
         self._context = context
@@ -126,6 +136,8 @@ class Reachability:
         self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
         if links.spare_series_bytes is not None:
             self._series_room.note_peer(peer, links.spare_series_bytes)
+        if links.series_load is not None:
+            self.series_fit.note(peer, links.series_load)
         if self._own.disk_speed is not None and self._context.is_disk_hanging:
             # No round ends while the turn waits for the disk.
             return replace(self._own, reluctance=Reluctance.SLOW_DISK)
@@ -148,6 +160,8 @@ class Reachability:
         speed = self.disk.end_round([recent[peer].disk_speed if peer in recent else None for peer in peers], now_ms)
         should_lead = not self._bad_rounds and not self.pause.is_running(now_ms)
         self._own = self._with_features(Links(answering, silent, should_lead), speed, cluster_format)
+        known = {**recent, me: self._own}
+        self._context.stalled_nodes = frozenset(node for node, links in known.items() if links.is_stalled)
         for peer, watch in self._watches.items():
             is_suspect = any((me if other == peer else peer) not in links.answering for other, links in recent.items())
             watch.begin_round(
@@ -171,7 +185,14 @@ class Reachability:
         if supports(cluster_format, Feature.LINK_PROBES):
             before, self._last_copied_bytes = self._last_copied_bytes, self._copied_bytes()
             links = replace(links, is_copying=self._last_copied_bytes > before)
+        if supports(cluster_format, Feature.NODE_LOADS):
+            load = self.series_fit.begin_round()
+            links = replace(links, series_load=load, is_stalled=self._is_stalled())
         return links
+
+    def _is_stalled(self) -> bool:
+        lacks_memory = self.series_fit.own_needed_bytes > 0
+        return lacks_memory or self.is_cut_off or self.disk.is_slow or self._refuses_data()
 
     def _spare_mb(self) -> int:
         low_bytes = DiskFloors.of_mb(self._context.settings.disk_reserve_mb).low_bytes

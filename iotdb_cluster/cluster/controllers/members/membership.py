@@ -4,6 +4,8 @@ The leader of a group asks them when its membership is committed and not joint. 
 core refuses if another change came first.
 """
 
+from collections.abc import Callable
+
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -18,12 +20,13 @@ def next_meta_membership(
     moving: Nodes,
     silent: Nodes = frozenset(),
     relieving: Nodes = frozenset(),
+    stalled: Nodes = frozenset(),
 ) -> Membership | None:
     """The next membership of the meta group, if any. It changes the role of one node.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
     `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
-    replace one of them.
+    replace one of them. `stalled` are the members that answer, but cannot catch up.
     """
     leaving = sorted(current.voters & roster.leaving)
     if leaving and len(current.voters) > 1:
@@ -44,7 +47,8 @@ def next_meta_membership(
         identifier = node.identifier
         if identifier not in arriving or identifier not in caught_up:
             continue
-        if is_calm or _replaces_dead(roster, node, silent, relieving):
+        # A stalled node may count as dead, but it must never hold up the replacement of one that is dead.
+        if is_calm or any(_replaces_dead(roster, node, dead, relieving) for dead in (silent, silent | stalled)):
             return Membership(current.voters | {identifier}, current.learners - {identifier})
     return None
 
@@ -63,18 +67,22 @@ def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) 
     return 2 * len(initial_members - silent) > len(initial_members)
 
 
-def next_group_membership(current: Membership, wanted: Nodes | None, caught_up: Nodes) -> Membership | None:
+def next_group_membership(
+    current: Membership, wanted: Nodes | None, caught_up: Nodes, admits: Callable[[NodeId], bool] = lambda node: True
+) -> Membership | None:
     """The next membership of a data group on the way to `wanted`, if any.
 
     `wanted` are the members according to the ring, or None for a group that is about to end. `caught_up` includes the
     leader. Without a majority of the new voters, nothing could be committed after the change.
+    A node becomes a learner only once the leader `admits` it.
     """
     if wanted is None:
         return None
     missing = wanted - current.voters
-    if missing != current.learners:
-        return Membership(current.voters, missing)
+    learners = frozenset(node for node in missing if node in current.learners or admits(node))
+    if learners != current.learners:
+        return Membership(current.voters, learners)
     has_majority = 2 * len(wanted & caught_up) > len(wanted)
-    if current.voters != wanted and missing <= caught_up and has_majority:
+    if current.voters != wanted and missing <= learners & caught_up and has_majority:
         return Membership(wanted)
     return None

@@ -45,7 +45,7 @@ class MoveController:
 
     - An install waits for its files.
     - The fence waits for the members of the target that are still copying the bulk. Otherwise the moved data would have
-      fewer replicas for as long as they need.
+      fewer replicas for as long as they need. It also waits while a member lacks the memory for the series.
     - The release waits until the members of the target have the install, because the source has their last files.
     """
 
@@ -102,8 +102,8 @@ class MoveController:
                 self._report(MetaStep.ABORT, move, member.group, now_ms)
 
     def _may_fence(self, member: DataGroupMember, move: Move, now_ms: int) -> bool:
-        """True if a majority has the bulk, and no other member is on its way there."""
-        if not self._copies.is_copied(member, move.number):
+        """True if a majority has the bulk, no other member is on its way there, and all have memory for its series."""
+        if not self._copies.is_copied(member, move.number) or not self._reachability.series_fit.admits_move(move):
             return False
         others = self._copies.members_without_bulk(member, move.number)
         return not any(self._reachability.is_copying(node, now_ms) for node in others)

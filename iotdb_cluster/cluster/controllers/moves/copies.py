@@ -91,6 +91,9 @@ class CopyController:
         """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
         return sum(progress.new_bytes for progress in self.progress.copy().values())
 
+    def waits_for_room(self) -> bool:
+        return any(progress.waits_for_room for progress in self.progress.copy().values())
+
     def install_of(self, move: int) -> GroupStep | None:
         """The install of a move; None until all of its content behind the fence is durable here."""
         progress = self.progress.get(move)

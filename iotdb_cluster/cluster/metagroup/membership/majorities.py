@@ -18,8 +18,13 @@ class MajorityMissing(RequestError):
     """The change would leave a group without a live majority. Nothing was changed."""
 
 
-def checked_change(payload: Payload, roster: Roster, book: MoveBook, live: Nodes) -> Payload:
-    """Return the entry to log, or raise `MajorityMissing`. `live` are the nodes that answer the leader."""
+def checked_change(
+    payload: Payload, roster: Roster, book: MoveBook, live: Nodes, stalled: Nodes = frozenset()
+) -> Payload:
+    """Return the entry to log, or raise `MajorityMissing`.
+
+    `live` are the nodes that answer the leader, and `stalled` are those of them that cannot catch up.
+    """
     if payload.kind == EntryKind.REPLICAS:
         count = read_all(read_replicas, "REPLICAS", payload.body)
         # Whether the format allows a change during a removal is decided when the entry is applied.
@@ -33,8 +38,9 @@ def checked_change(payload: Payload, roster: Roster, book: MoveBook, live: Nodes
     if registered is None or roster.is_joining(node.identifier) or node.identifier in roster.leaving:
         return payload
     # The removal of a dead node waits for nothing: its groups lack a replica, and other changes may wait for it.
+    # The same holds for a stalled node. It still serves until it has left, so it counts for the majorities below.
     # The entry says so, because the nodes that apply it cannot know who is alive.
-    is_urgent = node.identifier not in live
+    is_urgent = node.identifier not in live - stalled
     after = roster.after_removing(registered, is_urgent=is_urgent)
     if missing := _missing_majority(roster, after, book, live, node.identifier):
         raise MajorityMissing(f"{registered} can't be removed now: {missing}")

@@ -96,6 +96,8 @@ def node_report(
         links=_link_reports(reachability, members, now_ms),
         disk=reachability.disk.report(now_ms),
         series=series_report(groups, context.settings, state.tag_keys),
+        needed_series_bytes=reachability.series_fit.own_needed_bytes,
+        kept_log_bytes=sum(member.log_keeper.archive.size_bytes for member in groups),
         failed_compactions=tuple(_failed_compactions(groups, now_ms)),
         failed_flushes=tuple(_failed_flushes(groups, now_ms)),
     )

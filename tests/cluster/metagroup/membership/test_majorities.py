@@ -66,3 +66,15 @@ def test_a_group_without_slots_needs_a_majority_only_to_finish_its_moves():
     assert checked_change(removal, roster, NO_MOVES, ids(1, 2, 3))
     with pytest.raises(MajorityMissing, match="header 4 too many do not answer"):
         checked_change(removal, roster, NO_MOVES.plan(GroupId(1), GroupId(4), [0]), ids(1, 2, 3))
+
+
+@pytest.mark.parametrize(("stalled", "is_urgent"), [(1, True), (2, False)])
+def test_only_the_removal_of_the_stalled_node_itself_overtakes(stalled, is_urgent):
+    request = remove_node_payload(node(1))
+    logged = checked_change(request, roster_of(1, 2, 3, 4), NO_MOVES, ids(1, 2, 3, 4), ids(stalled))
+    assert remove_node_payload(node(1), is_urgent=is_urgent) == logged
+
+
+def test_the_removal_of_a_stalled_node_needs_live_majorities_like_any_other():
+    with pytest.raises(MajorityMissing):
+        checked_change(remove_node_payload(node(1)), roster_of(1, 2, 3, 4), NO_MOVES, ids(1, 4), ids(1))
