@@ -171,6 +171,8 @@ async def _present(
     def look() -> tuple[LogIndex, PresentDatabase | None]:
         if member.is_closed:
             raise UnknownGroup("this node has closed its replica")
+        if member.store.awaited is not None:
+            raise Busy("the replica of this node is incomplete")
         return member.applied.index, member.store.history.present(database)
 
     await member.wait_applied(at_least, deadline)

@@ -73,7 +73,7 @@ class Flusher:
 
     @property
     def is_quick_to_flush(self) -> bool:
-        return not self.is_busy and self._flushes.is_quick
+        return not self.is_busy and self._flushes.is_quick and self._member.store.awaited is None
 
     @property
     def is_stuck(self) -> bool:
@@ -101,6 +101,8 @@ class Flusher:
             self._after_failure()
         if self.is_busy or self._flushes.may_skip_turn():
             return
+        if self._member.store.awaited is not None:
+            return  # A flush would claim entries that an incomplete store has not applied.
         self._update_store()
         reason = self._flushes.check(has_time=self._has_time_to_flush())
         if reason is not None and not self._refuses_flush():

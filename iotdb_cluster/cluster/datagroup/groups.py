@@ -35,9 +35,11 @@ class DataGroups:
         return self._members.get(group)
 
     def serving(self, group: GroupId) -> DataGroupMember | None:
-        """The member of a group, or None while its replica is still empty: then other nodes have the data."""
+        """The member of a group, or None while its replica is empty or incomplete: then other nodes have the data."""
         member = self._members.get(group)
-        return None if member is None or member.raft.membership is None else member
+        if member is None or member.raft.membership is None or member.store.awaited is not None:
+            return None
+        return member
 
     def reading(self, group: GroupId) -> DataGroupMember | None:
         """Like `serving`, but None if a file here is damaged and other nodes have the data."""

@@ -23,6 +23,7 @@ from iotdb_cluster.cluster.datagroup.series_limit import Allowance, SeriesRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.cluster.datagroup.type_retries import TypeRetries
 from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import Role
 from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotInstalled
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
 from iotdb_cluster.cluster.replication.context import Context
@@ -41,7 +42,7 @@ from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Term
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId, Slot, Term
 from iotdb_cluster.types.membership import Membership
 
 log = structlog.get_logger()
@@ -105,6 +106,9 @@ class DataGroupMember(RaftMember):
         self.slots = HeldSlots(bootstrap_slots, store.has_database, store.databases)
         if store.context:
             self.slots.restore(store.context)
+        if store.awaited is not None:
+            self.slots.states = GroupSlots()
+            raft.set_incomplete(True)
         self.applied = max(self.applied, store.covered)
         self._planner = Planner(
             holds_database=store.has_database,
@@ -215,7 +219,11 @@ class DataGroupMember(RaftMember):
                 self.room.note_leader_commit(event.message.commit_index, self.context.clock.now_ms())
             return False
         request = event.message
-        refusal = self.room.refuses(request) or self._outruns_flush(request) or self.moves.lacks_files(request)
+        if self.store.awaited is not None:
+            # With new entries, its log could become the only one that can win an election.
+            refusal: RequestError | None = Busy("this member takes no entries until its copy is complete")
+        else:
+            refusal = self.room.refuses(request) or self._outruns_flush(request) or self.moves.lacks_files(request)
         if refusal is None:
             return False
         assert isinstance(event.token, Pending)
@@ -232,6 +240,8 @@ class DataGroupMember(RaftMember):
     def apply_entry(self, entry: Entry) -> Outcome:
         if entry.index <= self.store.covered.index:
             return None  # the log is applied again after a start, but the files contain this entry
+        if self.store.awaited is not None:
+            return None  # the awaited snapshot contains this entry
         proposed = cast(Change, self._waiting.plan_of(entry))
         change = decode_entry(entry) if proposed is None else proposed
         before = self.store.applied_points
@@ -310,13 +320,29 @@ class DataGroupMember(RaftMember):
     async def receive_snapshot(self, data: bytes) -> None:
         await self._hooks.receiver.receive(self, data)
 
+    def may_copy_in_steps(self, offered: EntryId) -> bool:
+        """True if this replica may become incomplete for a snapshot. In a turn.
+
+        If its log lacks a committed entry, each majority has a member with a better log. So no election needs it.
+        The files of an install that no flush covers are outside the catalog, so a step could not account for them.
+        """
+        raft = self.raft
+        if self.installs.last_up_to(raft.log.last_index) > self.store.covered.index:
+            return False
+        return raft.role is Role.FOLLOWER and offered.index > raft.commit_index and not raft.log.contains(offered)
+
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
-        """Replace the content of the store by a snapshot. The member is suspended meanwhile."""
+        """Replace the store's content by a snapshot, or by one of its steps. The member is suspended meanwhile."""
         if self.is_closed:
             installed.fail(UnknownGroup("this node left the group"))
             return
-        if manifest.covered.index <= self.raft.commit_index:
+        offered = manifest.awaited or manifest.covered
+        if offered.index <= self.raft.commit_index:
             installed.resolve(None)
+            return
+        is_step = manifest.awaited is not None
+        if is_step and (manifest.covered != self.store.covered or not self.may_copy_in_steps(offered)):
+            installed.fail(Busy("the replica has changed since this step was planned: send the snapshot again"))
             return
         try:
             slots_in(manifest.context)
@@ -326,7 +352,7 @@ class DataGroupMember(RaftMember):
         if self.flushing.is_busy:
             installed.fail(Busy("the store is being flushed or compacted: send the snapshot again"))
             return
-        self.check_snapshot(manifest.covered)
+        self.check_snapshot(offered)
         self._hooks.require_format(manifest.format)
         job = self.store.begin_install(manifest, staged)
         self.suspend()
@@ -342,9 +368,15 @@ class DataGroupMember(RaftMember):
             self.resume()
             installed.fail(refusal)
             return
+        self._hooks.readers.drop_group(self.group)
+        self.raft.set_incomplete(manifest.awaited is not None)
+        if manifest.awaited is not None:
+            self.resume()
+            log.info("snapshot_step_installed", group=self.group, index=manifest.awaited.index)
+            installed.resolve(None)
+            return
         membership, _ = Membership.decode(manifest.context)
         self.slots.restore(manifest.context)
-        self._hooks.readers.drop_group(self.group)
         self.snapshot_installed(manifest.covered)
         self.resume(SnapshotInstalled(manifest.covered, membership))
         log.info("snapshot_installed", group=self.group, index=manifest.covered.index)

@@ -77,8 +77,7 @@ class InstallJob(Job):
             databases=tuple(replace(database, runs=(), files=()) for database in received.databases),
             next_file=self._next_file + 1,
             next_version=max(received.next_version, task.base.root.next_version),
-            # A step of a copy covers no further entry, so the log may still need the files of these moves.
-            ended_moves=task.ended_moves if received.awaited is None else task.base.root.ended_moves,
+            ended_moves=task.ended_moves,
             schema=schema,
         )
         task.schema = load_schema(disk, directory, schema)
