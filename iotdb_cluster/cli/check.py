@@ -69,7 +69,15 @@ def check_node(directory: Path) -> list[Finding]:
     stores |= {store_directory(NodeId(group)): last_dropped(log.snapshot) for group, log in _of_data(logs).items()}
     for store, at_least in stores.items():
         findings += map(_finding_of, damage_in(disk, store, at_least))
+    findings += _incomplete_stores(disk)
     return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk, logs)
+
+
+def _incomplete_stores(disk: RealDisk) -> Iterator[Finding]:
+    what = "it is incomplete, because a copy was replacing its files in steps. Start the node, and the copy goes on"
+    for store, manifest in read_manifests(disk).items():
+        if manifest.awaited is not None:
+            yield Finding(store, 0, what, is_damage=False)
 
 
 def _finding_of(damage: Corruption) -> Finding:

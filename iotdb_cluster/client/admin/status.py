@@ -364,7 +364,7 @@ def _replica_copies(reports: Sequence[Report]) -> tuple[ReplicaCopyStatus, ...]:
             state="waiting for room" if copy.lacks_room else "retrying" if copy.has_failed else "copying",
             total_bytes=copy.total_bytes,
             copied_bytes=copy.copied_bytes,
-            missing_bytes=missing_bytes(report, copy.total_bytes - copy.copied_bytes) if copy.lacks_room else 0,
+            missing_bytes=missing_bytes(report, copy.needed_bytes) if copy.lacks_room else 0,
         )
         for report in sorted(reports, key=lambda report: report.node.identifier)
         for header, copy in sorted(report.snapshots.items())

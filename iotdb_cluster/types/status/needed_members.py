@@ -14,7 +14,7 @@ def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable
     """The name of a group in which a `lost` node votes, and which has no live majority without these nodes.
 
     `newest` has the meta log, and `reports` are those of the members that respond. A member counts only for the groups
-    of which it shows an undamaged replica.
+    of which it shows an undamaged and complete replica.
     """
     others = [report for report in reports if report.node.identifier not in lost]
     for header in (None, *sorted(newest.slots)):
@@ -33,7 +33,8 @@ def _leaves(node: NodeId, lost: Collection[NodeId], newest: Report) -> bool:
 def _replica_in(report: Report, header: NodeId | None) -> GroupReport | None:
     if header in report.damaged_groups:
         return None
-    return next((view for view in report.groups if view.header == header and view.members), None)
+    complete = (view for view in report.groups if view.members and not view.is_incomplete)
+    return next((view for view in complete if view.header == header), None)
 
 
 def _voters(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> set[NodeId]:

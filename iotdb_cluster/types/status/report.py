@@ -46,6 +46,8 @@ class GroupReport:
     """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
     leaderless_ms: int | None = None
     """The time since the node last found that the group had a leader. None if it has not since its start."""
+    is_incomplete: bool = False
+    """True if the replica has given up old files to make room for its copy. It only votes until that has ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,13 @@ class SnapshotReport:
     lacks_room: bool = False
     compared_bytes: int = 0
     """The own files that it has compared with the source's. Until that is done, `total_bytes` is 0."""
+    freed_bytes: int = 0
+    """So much less room than the rest of the copy is enough, because it replaces old files in steps."""
+
+    @property
+    def needed_bytes(self) -> int:
+        """The room with which the copy can end."""
+        return self.total_bytes - self.copied_bytes - self.freed_bytes
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,8 +27,19 @@ def missing_bytes(report: Report, left_bytes: int) -> int:
 
 def missing_room_text(report: Report, groups: Sequence[GroupSurvey]) -> str:
     snapshots = filter(None, (report.snapshot_of(group.header) for group in groups))
-    left_bytes = sum(snapshot.total_bytes - snapshot.copied_bytes for snapshot in snapshots)
+    left_bytes = sum(snapshot.needed_bytes for snapshot in snapshots)
     return f"lacks {ceil(missing_bytes(report, left_bytes) / MIB)} MB or more"
+
+
+def incomplete_text(report: Report) -> str:
+    """A further sentence about a node that is behind, or an empty string."""
+    names = ", ".join(group_name(view.header) for view in report.groups if view.is_incomplete)
+    if not names:
+        return ""
+    return (
+        f" It replaces its files of {names} in steps, for lack of room. Until that has ended, it serves none of that "
+        "data, so stop no other node."
+    )
 
 
 def progress_text(survey: Survey, report: Report, group: GroupSurvey) -> str:

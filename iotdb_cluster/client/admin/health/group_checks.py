@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.client.admin.health.copy_texts import lacks_room, missing_room_text, progress_text
+from iotdb_cluster.client.admin.health.copy_texts import incomplete_text, lacks_room, missing_room_text, progress_text
 from iotdb_cluster.client.admin.health.node_checks import regressed_groups
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
@@ -79,13 +79,13 @@ def replica_behind(survey: Survey) -> Iterator[Finding]:
             yield about_node(
                 report.node,
                 f"cannot catch up: it {missing_room_text(report, full)} of free space for {names}. Make room on its "
-                f"disk; it then goes on by itself.{f' Besides, {lags}.' if lags else ''}",
+                f"disk; it then goes on by itself.{f' Besides, {lags}.' if lags else ''}{incomplete_text(report)}",
             )
         else:
             yield about_node(
                 report.node,
                 f"has not caught up: {lags}. After a start, wait. If it gets no further, check its log, its disk and "
-                "the network.",
+                f"the network.{incomplete_text(report)}",
             )
 
 
@@ -108,7 +108,7 @@ def _groups_behind(survey: Survey, node: NodeId, *, by_move: bool) -> list[Group
 def _is_behind_by_move(survey: Survey, group: GroupSurvey, node: NodeId) -> bool:
     """A move waits only for a majority of its target. The other members stay behind until they have the files, too."""
     view = group.views.get(node)
-    if group.header is None or view is None or view.leader is None:
+    if group.header is None or view is None or view.leader is None or view.is_incomplete:
         return False
     if view.may_lag_by_move is None:
         return bool(survey.newest.moves or survey.newest.slots_to_move)

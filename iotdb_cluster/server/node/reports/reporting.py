@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_sta
 from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
@@ -372,6 +373,7 @@ def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: R
         regressed=tuple(sorted(regressed | _stopped_since(member.regressed_at_ms, reachability))),
         diverged=tuple(sorted(diverged | _stopped_since(member.diverged_at_ms, reachability))),
         may_lag_by_move=move_targets.may_lag(member.group),
+        is_incomplete=isinstance(member, DataGroupMember) and member.store.awaited is not None,
     )
 
 
