@@ -8,7 +8,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup import flushing
 from iotdb_cluster.cluster.datagroup.entries import staged_content
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender, file_snapshots, unknown_ranges
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import Busy, UnknownGroup
 from iotdb_cluster.protocol.payloads.moves import GroupStep
@@ -151,5 +151,6 @@ class FileOffers:
             offer.content.as_manifest(),
             lambda database: store.history.checksums_of(database.path, widened),
             tells_keys=True,
+            unknown=unknown_ranges(self._member, offer.content.as_manifest()),
         )
         return self._paged(self._member.moves.offer(move, offer.snapshot, history).number, history, widened)

@@ -20,6 +20,7 @@ from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.cluster.transfer.offers import Offer, OfferedFiles
+from iotdb_cluster.cluster.transfer.range_sources import Helper
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import (
     Busy,
@@ -43,6 +44,7 @@ from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeI
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
 from iotdb_cluster.types.status.report import SnapshotReport
+from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 log = structlog.get_logger()
 
@@ -78,6 +80,28 @@ class Member(Protocol):
 
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
         """Replace the content of the store by a snapshot whose files are staged."""
+
+
+def unknown_ranges(member: Member, manifest: Manifest) -> tuple[UnknownRange, ...]:
+    """The ranges that an offer of these files names as unknown."""
+    unknown = member.store.history.unknown_ranges(manifest)
+    return unknown if unknown and supports(member.cluster_format, Feature.UNKNOWN_RANGES) else ()
+
+
+def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
+    """The helpers for the offer of a store: the voters at its entry, except for its node and this one."""
+    if not offer.unknown:
+        return []
+
+    async def ask(node: Node) -> RemoteHistory:
+        at_least = offer.manifest.covered.index
+        timeout_ms = context.settings.connection_time_out_ms
+        data = await context.peers.offer_store(node, group, at_least, is_paged=True, timeout_ms=timeout_ms)
+        return RemoteHistory.of(data, context.peers.list_periods)
+
+    membership, _ = Membership.decode(offer.manifest.context)
+    others = membership.all_voters - {node.identifier for node in (context.me, offer.node) if node is not None}
+    return [partial(ask, node) for node in map(context.address_book.find, sorted(others)) if node is not None]
 
 
 def file_snapshots(
@@ -213,7 +237,11 @@ class SnapshotSender:
     def _offer_pages(self, member: Member, snapshot: StoreSnapshot) -> tuple[Offer, OfferHead]:
         store = member.store
         manifest = snapshot.manifest
-        history = OfferedHistory(manifest, lambda database: store.history.checksums_of(database.path, database.widened))
+        history = OfferedHistory(
+            manifest,
+            lambda database: store.history.checksums_of(database.path, database.widened),
+            unknown=unknown_ranges(member, manifest),
+        )
         offer = self.offer(member, snapshot, history)
         return offer, history.head(offer.number, self._context.me, store.history.directory)
 
@@ -323,7 +351,9 @@ class SnapshotReceiver:
         context, store = self._context, member.store
         directory = f"{store.history.directory}/{STAGED_DIRECTORY}"
         report = partial(self.note_copy, member.group)
-        copy = StoreCopy(context, member.group, store, offer, directory, report, member.room.bytes_for_smaller_snapshot)
+        granted_bytes = member.room.bytes_for_smaller_snapshot
+        helpers = other_members(context, member.group, offer)
+        copy = StoreCopy(context, member.group, store, offer, directory, report, granted_bytes, helpers=helpers)
         async with copy.staged() as result:
             installed: Pending[None] = Pending()
             context.runtime.call_soon(lambda: member.begin_install(result.manifest, result.staged, installed))

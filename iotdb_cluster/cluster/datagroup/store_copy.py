@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
+from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.cluster.transfer.staging import StagingArea
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, RequestError
@@ -51,7 +52,7 @@ class StoreCopy:
     """One attempt to copy an offer. The next attempt goes on with the files below `directory`, whatever its source.
 
     `report` is called with the progress, and with the reason of a failure. `granted_bytes` may be used on a full disk,
-    if the copy frees more than it needs.
+    if the copy frees more than it needs. The store itself, and then `helpers`, serve the unknown ranges of the offer.
     """
 
     def __init__(
@@ -63,7 +64,10 @@ class StoreCopy:
         directory: str,
         report: Callable[[SnapshotReport], None],
         granted_bytes: Callable[[], int] = lambda: 0,
+        *,
+        helpers: Sequence[Helper] = (),
     ) -> None:
+        self._helpers = helpers
         self._context = context
         self._group = group
         self._store = store
@@ -88,7 +92,9 @@ class StoreCopy:
             try:
                 self._note(SnapshotReport(0))
                 limit = CopyLimit(self._context.clock, self._offer.log_bytes)
-                plan = await plan_copy(self._offer, self._holdings(own.manifest), between_ranges=limit.check_time)
+                holdings = self._holdings(own.manifest)
+                sources = self._range_sources(own.manifest)
+                plan = await plan_copy(self._offer, holdings, between_ranges=limit.check_time, range_sources=sources)
                 limit.check_size(self._staging.missing_bytes(plan.fetched))
                 own_paths = {file.directory_path for file in own.manifest.files}
                 files = [file for file in plan.manifest.files if file.directory_path not in own_paths]
@@ -110,6 +116,16 @@ class StoreCopy:
         deadline = Deadline.after(clock, JOB_WAIT_MS)
         while self._store.is_busy and not deadline.has_passed(clock.now_ms()):
             await pause(Deadline.after(clock, JOB_POLL_MS))
+
+    def _range_sources(self, own: Manifest) -> RangeSources:
+        history = self._store.history
+        # Without its catalog, a store does not know the index of its files. A later one would need its schema.
+        is_earlier = history.knows_generations and own.covered.index <= self._offer.manifest.covered.index
+        if self._offer.is_own or not self._offer.unknown or not is_earlier:
+            return RangeSources(self._offer, self._helpers)
+        offer = RemoteHistory.of_manifest(own, history.directory)
+        own_helper = at_hand(replace(offer, unknown=history.unknown_ranges(own), is_own=True))
+        return RangeSources(self._offer, [own_helper, *self._helpers])
 
     def _holdings(self, own: Manifest) -> dict[str, list[Holding]]:
         """The store's own files, then those that earlier attempts have fetched from other members."""
@@ -144,7 +160,7 @@ class StoreCopy:
 
     async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> None:
         """Make the files durable and verified that the store lacks."""
-        source, fetched = self._offer.node, plan.fetched
+        fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
         total_bytes = sum(file.size for file in fetched)
         missing_bytes = self._staging.missing_bytes(fetched)
@@ -155,22 +171,25 @@ class StoreCopy:
             for period, checksum in periods:
                 if checksum is not None:
                     self._checksums[path].remember(period, checksum)
-        if source is not None and fetched:
-            await self._pull(source, plan, fetched, space_limit)
+        await self._pull(plan, fetched, space_limit)
         # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
 
-    async def _pull(self, source: Node, plan: CopyPlan, fetched: Sequence[DataFile], space_limit: SpaceLimit) -> None:
+    async def _pull(self, plan: CopyPlan, fetched: Sequence[DataFile], space_limit: SpaceLimit) -> None:
         context = self._context
-        self._staging.note_source(source.identifier, plan.manifest, fetched)
+        of_nodes: dict[Node, list[DataFile]] = {}
+        for file in fetched:
+            of_nodes.setdefault(_node_of(plan, file), []).append(file)
+        for node, files in of_nodes.items():
+            self._staging.note_source(node.identifier, plan.manifest, files)
         rate_limit = RateLimit(context.clock, context.settings.slot_move_mb_per_second)
         for file in fetched:
-            read = space_limit.applied_to(rate_limit.applied_to(partial(self._read, source, plan, file)))
+            read = space_limit.applied_to(rate_limit.applied_to(partial(self._read, _node_of(plan, file), plan, file)))
             await pull_file(context.disk, file, self._staging.path_of(file), read)
 
     async def _read(self, source: Node, plan: CopyPlan, file: DataFile, offset: int) -> bytes:
-        path, timeout_ms = plan.sources[file.directory_path], self._context.settings.connection_time_out_ms
+        path, timeout_ms = plan.sources[file.directory_path].path, self._context.settings.connection_time_out_ms
         chunk = await self._context.peers.read_file(source, self._group, path, offset, PULL_BYTES, timeout_ms)
         self._note(replace(self._progress, copied_bytes=self._progress.copied_bytes + len(chunk)))
         return chunk
@@ -210,3 +229,9 @@ class StoreCopy:
     def _note(self, progress: SnapshotReport) -> None:
         self._progress = progress
         self._report(progress)
+
+
+def _node_of(plan: CopyPlan, file: DataFile) -> Node:
+    node = plan.sources[file.directory_path].node
+    assert node is not None, "an offer with files names its node"
+    return node

@@ -102,6 +102,7 @@ class Peers(Protocol):
         committed: CommittedHistory | None = None,
         *,
         is_paged: bool = False,
+        timeout_ms: int | None = None,
     ) -> bytes:
         """Ask a member to offer all its files of a group, up to entry `at_least` or later.
 

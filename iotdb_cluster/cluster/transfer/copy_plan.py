@@ -3,13 +3,17 @@
 Snapshots, repairs, moves and backups all plan with this. The result has exactly the visible points of the offer,
 whatever the receiver has held before: it keeps files only if their checksum or their key equals the source's. So the
 plan need not know what has happened to the points meanwhile, nor which of the two replicas is ahead.
+
+The source of a time range is the offer itself, unless `range_sources.py` has chosen a helper for it.
 """
 
 import hashlib
-from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby
+from typing import NamedTuple
 
+from iotdb_cluster.cluster.transfer.range_sources import DatabaseSources, OfferedRun, RangeSources, RangeUnavailable
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.timeseries.history.joining import ChosenPeriod, joined
@@ -17,8 +21,10 @@ from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_o
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, pair_up, sum_of
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, overlapping, pair_up, sum_of
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RENEW_OFFER_BYTES = 64 * MIB
 """An offer ends if nobody asks it. So the receiver asks whenever it has compared periods of this size."""
@@ -45,20 +51,35 @@ class Holding:
     """
 
 
+class FileSource(NamedTuple):
+    node: Node | None
+    """None in a rescue, which reads directories."""
+    path: str
+
+
 @dataclass(frozen=True, slots=True)
 class CopyPlan:
     manifest: Manifest
     """The content after the copy. Kept files have their own names, and the others those of `staged_name`."""
-    sources: Mapping[str, str]
-    """For the `directory_path` of each file that must be fetched, its path at the source."""
+    sources: Mapping[str, FileSource]
+    """For the `directory_path` of each file that must be fetched, where it is."""
     periods: Mapping[str, Sequence[tuple[Period, Checksum | None]]]
     """The periods of each database after the copy, with the known checksums. Those up to `equal_until` are missing."""
+    unavailable: Sequence[UnknownRange] = ()
+    """Damaged ranges that no helper serves. They have the files of the offer, and the fetch of a decayed one fails."""
 
     @property
     def fetched(self) -> list[DataFile]:
-        """The files that must be fetched, period by period. So a copy that is cut off leaves whole periods."""
-        files = [file for file in self.manifest.files if file.directory_path in self.sources]
-        return sorted(files, key=lambda file: (file.database, file.min_time))
+        """The files that must be fetched, period by period. So a copy that is cut off leaves whole periods.
+
+        The damaged files come last, so that they hold up no others.
+        """
+        damaged = {(unknown.database, unknown.first, unknown.last) for unknown in self.unavailable}
+
+        def order(file: DataFile) -> tuple[bool, str, int]:
+            return (file.database, file.min_time, file.max_time) in damaged, file.database, file.min_time
+
+        return sorted((file for file in self.manifest.files if file.directory_path in self.sources), key=order)
 
 
 def staged_name(file: DataFile) -> str:
@@ -72,22 +93,30 @@ async def plan_copy(
     holdings: Mapping[str, Sequence[Holding]],
     databases: Container[str] | None = None,
     between_ranges: Callable[[], Awaitable[None]] | None = None,
+    range_sources: RangeSources | None = None,
 ) -> CopyPlan:
     """Plan the copy of all or some databases. Of several holdings of a database, the first one is preferred.
 
     `between_ranges` is awaited before a range is compared by its checksums. It may raise to end the plan.
+    `range_sources` has the helpers of the offer. Raise `RangeUnavailable` for an outvoted range that none serves.
     """
+    range_sources = range_sources or RangeSources(offer)
+    unavailable: list[UnknownRange] = []
+    formats = [offer.manifest.format]
     contents: list[DatabaseContent] = []
     deletions: list[Deletion] = []
-    sources: dict[str, str] = {}
+    sources: dict[str, FileSource] = {}
     periods: dict[str, list[tuple[Period, Checksum | None]]] = {}
     for database in offer.manifest.databases:
         if databases is not None and database.path not in databases:
             continue
         planner = _DatabasePlanner(offer, database.path, holdings.get(database.path, ()), between_ranges)
-        await planner.run()
+        served = await planner.run(range_sources)
+        unavailable += served.unavailable
+        formats += [run.offer.manifest.format for run in served.runs()]
         files, own_deletions = joined(planner.chosen, first_number=len(deletions) + 1)
-        contents.append(replace(database, files=tuple(files)))
+        losses = tuple(dict.fromkeys([*database.losses, *served.losses]))
+        contents.append(replace(database, files=tuple(files), losses=losses))
         deletions += own_deletions
         sources |= planner.sources
         joined_periods = periods_of([file for file in files if file.min_time >= planner.first], own_deletions)
@@ -99,8 +128,9 @@ async def plan_copy(
         deletions=tuple(deletions),
         next_deletion=len(deletions) + 1,
         next_version=max(offer.manifest.next_version, max(versions, default=0) + 1),
+        format=max(formats),
     )
-    return CopyPlan(manifest, sources, periods)
+    return CopyPlan(manifest, sources, periods, unavailable)
 
 
 @dataclass(slots=True)
@@ -110,6 +140,8 @@ class _Range:
     first: int
     last: int
     wanted: PeriodSummary | None
+    run: OfferedRun | None = None
+    """The run that has `wanted`."""
 
 
 @dataclass(slots=True)
@@ -121,15 +153,18 @@ class _DatabasePlanner:
     chosen: list[ChosenPeriod] = field(default_factory=list)
     checksums: dict[int, Checksum | None] = field(default_factory=dict)
     """For the first time of each chosen period."""
-    sources: dict[str, str] = field(default_factory=dict)
+    sources: dict[str, FileSource] = field(default_factory=dict)
     first: int = LEAST_TIME
     """Earlier times need no comparison."""
     _compared_bytes: int = 0
 
-    async def run(self) -> None:
+    async def run(self, range_sources: RangeSources) -> DatabaseSources:
         self._keep_known()
-        listed = await self.offer.periods(self.database, self.first) if self.first <= GREATEST_TIME else []
-        ranges = [_Range(each.first, each.last, each) for each in listed]
+        served = await range_sources.of_database(self.database, self.first)
+        for unknown in served.unavailable:
+            if unknown.cause is UnknownCause.OUTVOTED:
+                raise RangeUnavailable.of(unknown)
+        ranges = [each for run in served.runs() for each in await self._ranges_of(run)]
         for holding in self.holdings if self.offer.has_checksums else ():
             ranges = await self._keep_equal(holding, ranges)
         own_files = {
@@ -138,9 +173,17 @@ class _DatabasePlanner:
             for file in holding.files
             if file.directory_path not in holding.damaged
         }
-        for is_wanted, adjacent in groupby(ranges, key=lambda each: each.wanted is not None):
-            if is_wanted:
-                await self._fetch(_wanted_in(tuple(adjacent)), own_files)
+        for run, adjacent in _by_run(ranges):
+            await self._fetch(run, _wanted_in(adjacent), own_files)
+        return served
+
+    async def _ranges_of(self, run: OfferedRun) -> list[_Range]:
+        """The periods that the receiver's own store serves are chosen at once."""
+        if not run.offer.is_own:
+            return [_Range(each.first, each.last, each, run) for each in run.periods]
+        for period in await run.offer.periods_with_files(self.database, run.periods):
+            self._choose(period, run, None)
+        return [_Range(each.first, each.last, None) for each in run.periods]
 
     def _keep_known(self) -> None:
         """Choose the files up to `equal_until` as one period, and leave only the others in their holding."""
@@ -212,7 +255,9 @@ class _DatabasePlanner:
         wanted = _wanted_in(pair.other)
         if all(each.checksum is not None for each in wanted):
             return True
-        periods = await self.offer.periods_with_files(self.database, wanted)
+        periods: list[Period] = []
+        for run, adjacent in _by_run(pair.other):
+            periods += await run.offer.periods_with_files(self.database, _wanted_in(adjacent))
         digests = {file.digest for period in periods for file in period.files}
         common_bytes = sum(file.size for period in pair.own for file in period.files if file.digest in digests)
         return 2 * common_bytes < sum(period.size for period in pair.own)
@@ -246,14 +291,18 @@ class _DatabasePlanner:
 
     async def _source_checksum(self, ranges: Sequence[_Range]) -> Checksum | None:
         """The source reads periods that it has not read yet. That spares the receiver the room for a second copy."""
-        wanted = _wanted_in(ranges)
-        if any(each.checksum is None for each in wanted):
-            wanted = await self.offer.periods(self.database, ranges[0].first, ranges[-1].last, Detail.ALL_CHECKSUMS)
-            if [(each.first, each.last) for each in wanted] != [(each.first, each.last) for each in ranges]:
+        for run, adjacent in _by_run(ranges):
+            unread = [each for each in _wanted_in(adjacent) if each.checksum is None]
+            if not unread:
+                continue
+            if overlapping(unread, run.offer.unknown_in(self.database)):
                 return None
-            for each, summary in zip(ranges, wanted, strict=True):
+            listed = await run.offer.periods(self.database, adjacent[0].first, adjacent[-1].last, Detail.ALL_CHECKSUMS)
+            if [(each.first, each.last) for each in listed] != [(each.first, each.last) for each in adjacent]:
+                return None
+            for each, summary in zip(adjacent, listed, strict=True):
                 each.wanted = summary
-        return sum_of(each.checksum for each in wanted)
+        return sum_of(each.checksum for each in _wanted_in(ranges))
 
     async def _renew_offer(self, pair: Pair[Period, _Range]) -> None:
         self._compared_bytes += sum(period.size for period in pair.own)
@@ -261,20 +310,29 @@ class _DatabasePlanner:
             self._compared_bytes = 0
             await self.offer.periods(self.database, pair.first, pair.first)
 
-    async def _fetch(self, wanted: Sequence[PeriodSummary], own_files: dict[bytes, DataFile]) -> None:
+    async def _fetch(self, run: OfferedRun, wanted: Sequence[PeriodSummary], own_files: dict[bytes, DataFile]) -> None:
         """Choose consecutive periods of the source. An own file with the same bytes takes the place of the source's."""
-        for period, summary in zip(await self.offer.periods_with_files(self.database, wanted), wanted, strict=True):
+        for period, summary in zip(await run.offer.periods_with_files(self.database, wanted), wanted, strict=True):
             files: list[DataFile] = []
             for file in period.files:
                 own = own_files.pop(file.digest, None)
                 files.append(replace(file, name=staged_name(file) if own is None else own.name))
                 if own is None:
-                    self.sources[files[-1].directory_path] = self.offer.path_of(file)
-            self._choose(replace(period, files=tuple(files)), self.offer.number, summary.checksum)
+                    self.sources[files[-1].directory_path] = FileSource(run.offer.node, run.offer.path_of(file))
+            # A helper's checksum may count a series in the type from before a widening.
+            checksum = summary.checksum if run.offer is self.offer else None
+            self._choose(replace(period, files=tuple(files)), run, checksum)
 
     def _choose(self, period: Period, origin: object, checksum: Checksum | None) -> None:
         self.chosen.append(ChosenPeriod(period, origin))
         self.checksums[period.first] = checksum
+
+
+def _by_run(ranges: Sequence[_Range]) -> Iterator[tuple[OfferedRun, list[_Range]]]:
+    """The wanted ranges, in lists for which one request suffices."""
+    for run, adjacent in groupby(ranges, key=lambda each: each.run):
+        if run is not None:
+            yield run, list(adjacent)
 
 
 def _wanted_in(ranges: Sequence[_Range]) -> list[PeriodSummary]:

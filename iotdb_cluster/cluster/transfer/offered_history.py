@@ -23,6 +23,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, M
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 PAGE_FILES = 2_048
 """A page ends with the period that reaches so many files. They take less than 1 MB in a response."""
@@ -38,6 +39,8 @@ class OfferedHistory:
 
     Without `checksums_of`, all checksums are unknown. With `tells_keys`, the offer has marks, and its periods
     have keys. They are for a receiver that may have these very files.
+
+    The periods of `unknown` ranges are listed like all others. The receiver decides what they are still good for.
     """
 
     def __init__(
@@ -46,7 +49,9 @@ class OfferedHistory:
         checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None,
         *,
         tells_keys: bool = False,
+        unknown: tuple[UnknownRange, ...] = (),
     ) -> None:
+        self._unknown = unknown
         self._tells_keys = tells_keys
         self._manifest = manifest
         self._checksums_of = checksums_of
@@ -60,9 +65,10 @@ class OfferedHistory:
         without_files = replace(self._manifest, databases=databases).encode()
         series = sorted((device, *key) for device, keys in widened.of_device.items() for key in keys)
         wide = tuple(WideSeries(device, name, data_type) for device, name, data_type in series)
-        marked = self._manifest.databases if self._tells_keys else ()
+        # A mark would tell the next round that the receiver has this node's points, although helpers have served some.
+        marked = self._manifest.databases if self._tells_keys and not self._unknown else ()
         marks = tuple(mark for database in marked for mark in marks_of(database, self._manifest.deletions))
-        return OfferHead(number, encode_node(node), directory, without_files, wide, marks)
+        return OfferHead(number, encode_node(node), directory, without_files, wide, marks, unknown=self._unknown)
 
     def page(self, request: PeriodsRequest) -> PeriodsPage:
         """Raise `FileDamaged` if a period cannot be read for its checksum."""

@@ -100,12 +100,14 @@ class OfferedFiles:
             raise PathNotFound(f"this node does not offer the file {path[:200]!r}")
         try:
             # Some disks fail when seeking far beyond the end, and a failing disk stops the node.
-            if offset >= self._disk.size(path):
+            if offset >= self._checked_size(path):
                 return b""
             chunk = self._disk.read(path, offset, length)
             self._verify(path, offset, chunk)
             return chunk
         except FileNotFoundError as error:
+            if self._data_file_at(path) is not None:
+                raise self._noted(path, "the file is missing") from error
             raise PathNotFound(f"this node no longer has the replica with the file {path[:200]!r}") from error
         except StorageFailure as failure:
             if failure.is_bad_sector:
@@ -145,9 +147,19 @@ class OfferedFiles:
             if end > offset + len(chunk):
                 return
             if crc32(memoryview(chunk)[start - offset : end - offset]) != file.block_checks[number]:
-                why = f"the checksum of bytes {start} to {end} is wrong"
-                self._note_damage(path, why)
-                raise FileDamaged(f"{path}: {why}")
+                raise self._noted(path, f"the checksum of bytes {start} to {end} is wrong")
+
+    def _checked_size(self, path: str) -> int:
+        size = self._disk.size(path)
+        file = self._data_file_at(path)
+        if file is not None and size != file.size:
+            raise self._noted(path, f"it has {size} bytes instead of {file.size}")
+        return size
+
+    def _noted(self, path: str, why: str) -> FileDamaged:
+        """Note the damage, so that the next offer names its range as unknown. Return the error for the caller."""
+        self._note_damage(path, why)
+        return FileDamaged(f"{path}: {why}")
 
     def _acquire(self, is_wanted: Callable[[Offer], bool]) -> Offer | None:
         """Extend the wanted offers, and keep the files of one of them until `_release`."""

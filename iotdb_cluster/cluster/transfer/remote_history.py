@@ -21,13 +21,15 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.snapshots import DataSnapshot
+from iotdb_cluster.types.unknown_ranges import UnknownRange
 from iotdb_cluster.types.widening import NARROWER
 
 Ask = Callable[[Node, bytes], Awaitable[bytes]]
@@ -40,7 +42,7 @@ class RemoteHistory:
 
     manifest: Manifest
     node: Node | None
-    """None if an offer of format 8 or earlier has no file."""
+    """None if an offer of format 8 or earlier has no file, and after `of_manifest`."""
     directory: str
     number: int
     get_page: Callable[[PeriodsRequest], Awaitable[PeriodsPage]]
@@ -48,7 +50,10 @@ class RemoteHistory:
     widened: WidenedSeries = NONE_WIDENED
     marks: tuple[HistoryMark, ...] = ()
     log_bytes: int = 0
-    """These three are as in `OfferHead`."""
+    unknown: tuple[UnknownRange, ...] = ()
+    """These four are as in `OfferHead`."""
+    is_own: bool = False
+    """True for the receiver's own store, whose files need no copy."""
 
     @classmethod
     def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
@@ -72,6 +77,8 @@ class RemoteHistory:
 
         manifest = decode_snapshot(head.manifest)
         widened = _widened(head.widened)
+        if any(each.first > each.last for each in head.unknown) or (head.unknown and head.marks):
+            raise MalformedInput("an offer has an impossible unknown range, or marks beside one")
         return cls(
             manifest,
             node,
@@ -81,6 +88,7 @@ class RemoteHistory:
             widened=widened,
             marks=head.marks,
             log_bytes=head.log_bytes,
+            unknown=head.unknown,
         )
 
     @classmethod
@@ -92,13 +100,30 @@ class RemoteHistory:
         directory = remote[0].path.rsplit("/", 2)[0] if remote else ""
         if {file.path for file in remote} != {f"{directory}/{file.directory_path}" for file in manifest.files}:
             raise MalformedInput("a data snapshot offers other files than its manifest names")
-        history = OfferedHistory(manifest)
+        return replace(cls.of_manifest(manifest, directory), node=node)
+
+    @classmethod
+    def of_manifest(
+        cls,
+        manifest: Manifest,
+        directory: str,
+        checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None,
+    ) -> "RemoteHistory":
+        """An offer whose list of files is in this process. It has no node."""
+        history = OfferedHistory(manifest, checksums_of)
 
         async def get_page(request: PeriodsRequest) -> PeriodsPage:
             return history.page(request)
 
         databases = tuple(replace(database, files=()) for database in manifest.databases)
-        return cls(replace(manifest, databases=databases), node, directory, 0, get_page, has_checksums=False)
+        head = replace(manifest, databases=databases)
+        return cls(head, None, directory, 0, get_page, has_checksums=checksums_of is not None)
+
+    def database(self, path: str) -> DatabaseContent | None:
+        return next((database for database in self.manifest.databases if database.path == path), None)
+
+    def unknown_in(self, database: str) -> list[UnknownRange]:
+        return [unknown for unknown in self.unknown if unknown.database == database]
 
     def path_of(self, file: DataFile) -> str:
         """Where `readFile` finds a file of `periods_with_files`."""

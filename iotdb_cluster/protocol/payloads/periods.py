@@ -12,6 +12,7 @@ from iotdb_cluster.protocol.payloads.records import read_record
 from iotdb_cluster.types.backlog import SPANS_MAX, Span
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 R = TypeVar("R")
 
@@ -56,6 +57,8 @@ class OfferHead:
     """For a move: at most nine for each database."""
     log_bytes: Annotated[int, 7] = 0
     """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
+    unknown: Annotated[tuple[UnknownRange, ...], 8] = ()
+    """The time ranges for which the node is no source. They need `Feature.UNKNOWN_RANGES`."""
 
 
 class Detail(IntEnum):

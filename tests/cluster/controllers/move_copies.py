@@ -12,7 +12,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.partition.moves import GroupSlots, MoveBook, MoveStep
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.formats import FORMAT_9
+from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 from tests.storage.timeseries.replicas import SETTINGS, Source
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -32,6 +32,7 @@ class MoveSourceNode(Source):
         fenced, _ = GroupSlots.bootstrapped([1]).after(MoveStep.FENCE, MOVE, [1])
         member = SimpleNamespace(
             group=SOURCE,
+            cluster_format=NEWEST_FORMAT,
             store=bench.store,
             context=SimpleNamespace(me=self.node),
             slots=SimpleNamespace(states=fenced, in_slots=lambda slots: {"root.sg": buckets}),

@@ -12,6 +12,7 @@ from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId, GroupId, Node, NodeId
 
 GROUP = GroupId(7)
@@ -35,7 +36,9 @@ class Source:
 
     @contextlib.contextmanager
     def offer(self, *, is_paged=True):
-        offer, image = self.sender.offer_store(SimpleNamespace(store=self.store), is_paged=is_paged)
+        offer, image = self.sender.offer_store(
+            SimpleNamespace(store=self.store, cluster_format=NEWEST_FORMAT), is_paged=is_paged
+        )
         data = encode_data_snapshot(image)
         self.messages.append(len(data))
         try:

@@ -125,6 +125,8 @@ class MoveCopier:
         progress, staging = fetch.progress, fetch.member.store.staging(fetch.move)
         to_pull, linked_bytes = dict(new), 0
         for file, path in new.items() if fetch.source.is_local and progress.may_link else ():
+            if file.digest in fetch.source.helper_nodes:
+                continue
             if not staging.disk.link(path, staging.path_of(file)):
                 break
             progress.activity = CopyActivity.PULLING
@@ -154,12 +156,13 @@ class MoveCopier:
     async def _pull(self, fetch: Fetch, file: DataFile, path: str) -> None:
         context, source = self._context, fetch.source
         staging = fetch.member.store.staging(fetch.move)
+        node = source.helper_nodes.get(file.digest, source.node)
 
         async def read(offset: int) -> bytes:
-            if source.is_local:
+            if node.identifier == context.me.identifier:
                 return self._offered_files.read(path, offset, PULL_BYTES)
             timeout_ms = self.call_timeout_ms
-            return await context.peers.read_file(source.node, source.group, path, offset, PULL_BYTES, timeout_ms)
+            return await context.peers.read_file(node, source.group, path, offset, PULL_BYTES, timeout_ms)
 
         paced: Read = read
         if fetch.pace is not Pace.AT_ONCE:

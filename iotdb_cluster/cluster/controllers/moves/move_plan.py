@@ -8,6 +8,7 @@ from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress, 
 from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.history_marks import MARK_MAX_COUNT
+from iotdb_cluster.cluster.transfer.range_sources import RangeSources
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import FileDamaged, MalformedInput
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
@@ -39,14 +40,17 @@ class MovePlan:
 
     async def applied_to(self, source: MoveSource, give_way: Callable[[], Awaitable[None]]) -> MoveSource:
         """The offer with the files that together have its points. Those that are here already have no path."""
-        plan = await plan_copy(self._offer, self._holdings(), between_ranges=give_way)
+        range_sources = RangeSources(self._offer, source.helpers, is_move=True)
+        plan = await plan_copy(self._offer, self._holdings(), between_ranges=give_way, range_sources=range_sources)
         content = MoveContent(plan.manifest.covered, plan.manifest.databases, plan.manifest.deletions)
         check_digests(content)
         self._remember_checksums(plan)
-        path_of = {(file.database, file.digest): plan.sources[file.directory_path] for file in plan.fetched}
+        path_of = {(file.database, file.digest): plan.sources[file.directory_path].path for file in plan.fetched}
+        nodes = {file.digest: plan.sources[file.directory_path].node for file in plan.fetched}
+        helper_nodes = {digest: node for digest, node in nodes.items() if node is not None and node != self._offer.node}
         content = with_staged_names(self._move, content)
         paths = tuple(path_of.get((file.database, file.digest), "") for file in content.files)
-        return replace(source, content=content, paths=paths)
+        return replace(source, content=content, paths=paths, helper_nodes=helper_nodes)
 
     def damaged_in(self, content: MoveContent) -> tuple[DataFile, ...]:
         """The files of a planned content whose staged copies the comparison has found damaged."""

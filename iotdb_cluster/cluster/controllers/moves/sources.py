@@ -1,7 +1,7 @@
 """Chooses the node from which a member of a move's target gets the files, and asks it for an offer."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from iotdb_cluster.clock import Deadline
@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.cluster.transfer.range_sources import Helper
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Busy, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.protocol.payloads.moves import GroupStep
@@ -47,6 +48,10 @@ class MoveSource:
     paths: tuple[str, ...]
     history: RemoteHistory | None = None
     """From format 9 on, this lists the files, and `content` has none until `MovePlan` has chosen them."""
+    helpers: Sequence[Helper] = ()
+    """The other members of its group, for the unknown ranges of `history`."""
+    helper_nodes: Mapping[bytes, Node] = field(default_factory=dict)
+    """By the digest of each file that a helper serves. Its path is one at that node."""
 
 
 class SourceChooser:
@@ -177,6 +182,17 @@ class SourceChooser:
         raise refusal
 
     async def _offer_of(self, node: Node, record: MoveRecord, *, fenced: bool) -> MoveSource:
+        async def ask_helper(helper: Node) -> RemoteHistory:
+            history = (await self._single_offer(helper, record, fenced=fenced)).history
+            if history is None:
+                raise Busy(f"{helper} lists no periods for move {record.move.number}")
+            return history
+
+        others = [other for other in self._members_of_source(record) if other.identifier != node.identifier]
+        source = await self._single_offer(node, record, fenced=fenced)
+        return replace(source, helpers=[partial(ask_helper, other) for other in others])
+
+    async def _single_offer(self, node: Node, record: MoveRecord, *, fenced: bool) -> MoveSource:
         group = record.move.source
         is_paged = self.may_choose_own_files
         if not self._is_me(node):

@@ -228,10 +228,11 @@ class PeerCalls:
         committed: CommittedHistory | None = None,
         *,
         is_paged: bool = False,
+        timeout_ms: int | None = None,
     ) -> bytes:
         history = None if committed is None else convert.history_struct(committed)
         arguments = (self.header_of(group), at_least, history, is_paged or None)
-        timeout_ms = self._settings.snapshot_timeout_ms
+        timeout_ms = timeout_ms or self._settings.snapshot_timeout_ms
         data: bytes = await self.transport.call(source, Port.DATA, "offerStore", arguments, timeout_ms)
         return data
 

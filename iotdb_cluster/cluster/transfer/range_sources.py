@@ -1,0 +1,190 @@
+"""Chooses the replica that serves each time range of a copy (docs/internals/storage.md, "Unknown ranges").
+
+One offer fixes the index, the schema and the slots, and serves all times that it can vouch for. For the others, the
+receiver asks *helpers*: its own store, and other members. They stand at other indexes, so each range needs a proof that
+it has the points of the offer. `tests/models/partial_copy.py` searches these rules.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+
+import structlog
+
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.errors import FileDamaged, RequestError
+from iotdb_cluster.protocol.payloads.periods import Detail
+from iotdb_cluster.storage.timeseries.epochs import is_unchanged
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.periods import Pair, PeriodSummary, overlapping, pair_up, sum_of
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+
+log = structlog.get_logger()
+
+Helper = Callable[[], Awaitable[RemoteHistory]]
+"""Gets the offer of another replica, or raises a `RequestError`. It is called only if a range needs it."""
+
+
+class RangeUnavailable(FileDamaged):
+    """No replica that responds can serve a time range."""
+
+    @classmethod
+    def of(cls, unknown: UnknownRange) -> "RangeUnavailable":
+        return cls(
+            f"no replica can serve {unknown.database} from the timestamp {unknown.first} to {unknown.last} now. "
+            "'iotdb-cluster status' says why, and what to do"
+        )
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OfferedRun:
+    """Consecutive periods of one offer."""
+
+    offer: RemoteHistory
+    periods: Sequence[PeriodSummary]
+
+
+@dataclass(frozen=True, slots=True)
+class _OfferedPeriod:
+    first: int
+    last: int
+    summary: PeriodSummary
+    offer: RemoteHistory
+    position: int
+    """Its place among the periods of its offer."""
+
+
+_Piece = _OfferedPeriod | UnknownRange
+
+
+@dataclass(slots=True)
+class DatabaseSources:
+    """The replicas that serve one database. Where no helper serves an unknown range, the offer's periods remain."""
+
+    pieces: list[_Piece]
+    losses: list[FileLoss] = field(default_factory=list)
+    """What the helpers have given up in the ranges that they serve."""
+    unproved: set[UnknownRange] = field(default_factory=set)
+    """A helper has these ranges intact, but at an index at which their points may be others."""
+
+    @property
+    def unavailable(self) -> list[UnknownRange]:
+        return _unknown_in(self.pieces)
+
+    def runs(self) -> Iterator[OfferedRun]:
+        """Oldest first."""
+        numbered = enumerate(_periods_in(self.pieces))
+        for _, run in groupby(numbered, key=lambda pair: (id(pair[1].offer), pair[1].position - pair[0])):
+            periods = [period for _, period in run]
+            yield OfferedRun(periods[0].offer, [period.summary for period in periods])
+
+
+class RangeSources:
+    """Asks each helper at most once, and only while a range is left. It keeps its choices, so all plans agree.
+
+    `is_move` waives the proof. Behind the fence, all replicas have the same points. Before it, any points will do,
+    because the last round compares them again.
+    """
+
+    def __init__(self, offer: RemoteHistory, helpers: Sequence[Helper] = (), *, is_move: bool = False) -> None:
+        self._offer = offer
+        self._helpers = helpers
+        self._is_move = is_move
+        self._offers: dict[int, RemoteHistory | None] = {}
+        self._chosen: dict[str, DatabaseSources] = {}
+
+    async def of_database(self, path: str, first: int = LEAST_TIME) -> DatabaseSources:
+        """The sources from a time on. Only an offer without unknown ranges has marks that allow a later `first`."""
+        if not self._offer.unknown_in(path):
+            return DatabaseSources(await _pieces_of(self._offer, path, first))
+        if path not in self._chosen:
+            sources = DatabaseSources(await _pieces_of(self._offer, path))
+            for number in range(len(self._helpers)):
+                if sources.unavailable:
+                    await self._try_helper(number, path, sources)
+            self._chosen[path] = sources
+        return self._chosen[path]
+
+    async def _try_helper(self, number: int, path: str, sources: DatabaseSources) -> None:
+        try:
+            if number not in self._offers:
+                self._offers[number] = await self._helpers[number]()
+            if (helper := self._offers[number]) is not None:
+                await self._take_from(helper, path, sources)
+        except RequestError as refusal:
+            self._offers[number] = None
+            sources.unproved.update(sources.unavailable)
+            log.info("range_helper_failed", database=path, reason=str(refusal))
+
+    async def _take_from(self, helper: RemoteHistory, path: str, sources: DatabaseSources) -> None:
+        theirs = self._comparable_database(helper, path)
+        if theirs is None:
+            sources.unproved.update(sources.unavailable)
+            return
+        pieces: list[_Piece] = []
+        losses: list[FileLoss] = []
+        for pair in pair_up(sources.pieces, await _pieces_of(helper, path)):
+            if not _unknown_in(pair.own) or _unknown_in(pair.other):
+                pieces += pair.own
+            elif self._is_unchanged(helper, path, pair) or await self._has_equal_checksum(helper, path, pair):
+                pieces += pair.other
+                losses += [loss for loss in theirs.losses if overlapping([pair], loss.spans)]
+            else:
+                pieces += pair.own
+                sources.unproved.update(_unknown_in(pair.own))
+        sources.pieces = pieces
+        sources.losses += losses
+
+    def _comparable_database(self, helper: RemoteHistory, path: str) -> DatabaseContent | None:
+        """None unless the helper has the same database, in files that the schema of the offer can read."""
+        ours, theirs = self._offer.database(path), helper.database(path)
+        if ours is None or theirs is None or ours.generation != theirs.generation:
+            return None
+        if self._is_move:
+            return theirs if helper.widened.of_device == self._offer.widened.of_device else None
+        # After a widening, compaction converts values. No reader converts them back.
+        is_later = helper.manifest.covered.index > self._offer.manifest.covered.index
+        return None if is_later and ours.widened.of_device != theirs.widened.of_device else theirs
+
+    def _is_unchanged(self, helper: RemoteHistory, path: str, pair: Pair[_Piece, _Piece]) -> bool:
+        if self._is_move:
+            return True
+        earlier, later = sorted((self._offer.manifest, helper.manifest), key=lambda manifest: manifest.covered.index)
+        if earlier.covered.index == later.covered.index:
+            return earlier.covered == later.covered
+        return is_unchanged(later.epochs.get(path, ()), earlier.covered.index, pair.first, pair.last)
+
+    async def _has_equal_checksum(self, helper: RemoteHistory, path: str, pair: Pair[_Piece, _Piece]) -> bool:
+        """A replica may have saved the checksums of a range before it was damaged."""
+        if any(unknown.cause is UnknownCause.OUTVOTED for unknown in _unknown_in(pair.own)):
+            return False
+        wanted = sum_of(period.summary.checksum for period in _periods_in(pair.own))
+        if wanted is None:
+            return False
+        listed = await helper.periods(path, pair.first, pair.last, Detail.ALL_CHECKSUMS)
+        return wanted == sum_of(period.checksum for period in listed)
+
+
+def at_hand(offer: RemoteHistory) -> Helper:
+    """A helper whose offer is here already."""
+
+    async def helper() -> RemoteHistory:
+        return offer
+
+    return helper
+
+
+async def _pieces_of(offer: RemoteHistory, path: str, first: int = LEAST_TIME) -> list[_Piece]:
+    listed = await offer.periods(path, first) if first <= GREATEST_TIME else []
+    periods = [_OfferedPeriod(each.first, each.last, each, offer, position) for position, each in enumerate(listed)]
+    return [*periods, *offer.unknown_in(path)]
+
+
+def _periods_in(pieces: Sequence[_Piece]) -> list[_OfferedPeriod]:
+    return [piece for piece in pieces if isinstance(piece, _OfferedPeriod)]
+
+
+def _unknown_in(pieces: Sequence[_Piece]) -> list[UnknownRange]:
+    return [piece for piece in pieces if isinstance(piece, UnknownRange)]
