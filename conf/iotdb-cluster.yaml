@@ -188,6 +188,10 @@ replica_num: 1
 # with less than 8 GB of memory.
 #pg_memory_limit_mb: 2048
 
+# A query on pg_port may exceed query_memory_limit_mb, by the memory that other queries leave free. The
+# default is false if you set query_memory_limit_mb.
+#pg_share_memory: true
+
 # All users may use pg_port even if the kernel has no Landlock. Otherwise only the main account may.
 #pg_allow_unconfined: false
 

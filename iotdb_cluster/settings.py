@@ -384,6 +384,11 @@ class Settings:
         "with less than 8 GB of memory.",
         _between(256, 1_048_576),
     )
+    pg_share_memory: bool = POSTGRESQL.setting(
+        True,
+        "A query on pg_port may exceed query_memory_limit_mb, by the memory that other queries leave free. The default "
+        "is false if you set query_memory_limit_mb.",
+    )
     pg_allow_unconfined: bool = POSTGRESQL.setting(
         False, "All users may use pg_port even if the kernel has no Landlock. Otherwise only the main account may."
     )

@@ -103,3 +103,8 @@ def test_the_defaults_follow_the_memory(total_mb, expected):
 
 def test_a_setting_in_the_file_stays():
     assert "pg_memory_limit_mb" not in lowered_defaults(Memory(2_048, 0), {"pg_memory_limit_mb": 2_048})
+
+
+def test_a_limit_for_each_query_in_the_file_ends_the_sharing_of_memory():
+    assert {"pg_share_memory": False} == lowered_defaults(Memory(70_000, 0), {"query_memory_limit_mb"})
+    assert {} == lowered_defaults(Memory(70_000, 0), {"query_memory_limit_mb", "pg_share_memory"})

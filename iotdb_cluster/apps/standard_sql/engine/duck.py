@@ -12,6 +12,7 @@ import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import MACROS
+from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.system.free_space import NO_SPACE
@@ -27,7 +28,7 @@ _PLANS = "SET GLOBAL asof_loop_join_threshold = 0;"
 
 _LOCKS = """
     SET GLOBAL python_enable_replacements = false;
-    SET allowed_configs = ['TimeZone'];
+    SET allowed_configs = {changeable};
     SET enable_external_access = false;
     SET lock_configuration = true;
 """
@@ -90,7 +91,6 @@ _STATES: list[tuple[type[duckdb.Error], str, SqlState]] = [
 _OWN_MESSAGES = {
     SqlState.DIVISION_BY_ZERO: "division by zero",
     SqlState.CARDINALITY_VIOLATION: "more than one row returned by a subquery used as an expression",
-    SqlState.OUT_OF_MEMORY: "the query needs more memory than a connection may use: select fewer rows or columns",
 }
 """DuckDB's messages for these states recommend settings that users cannot change."""
 
@@ -107,6 +107,8 @@ class Limits:
     spill_directory: Path | None = None
     """Sorts, joins and groups that exceed the memory continue in a directory below this one. Without it, they fail."""
     spill_mb: int = 1024
+    shares_memory: bool = False
+    """If true, `memory_mb` is only the first limit, and `DuckMemory` can change it."""
 
 
 def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
@@ -138,7 +140,10 @@ class Duck:
                 "max_temp_directory_size": f"{limits.spill_mb}MiB",
             }
         )
-        self._connection.execute(_MEANINGS + _PLANS + MACROS + _LOCKS)
+        changeable = ["TimeZone", "memory_limit"] if limits.shares_memory else ["TimeZone"]
+        self._connection.execute(_MEANINGS + _PLANS + MACROS + _LOCKS.format(changeable=changeable))
+        self.memory = DuckMemory(self._connection.cursor(), limits.memory_mb)
+        self._limits = limits
 
     def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
         """A cursor for one statement. The sources that are registered in it end with it."""
@@ -158,7 +163,17 @@ class Duck:
         # With its first temporary file, DuckDB marks the directory as its own. That mark stays after the query.
         return any(not file.name.endswith("_owner") for file in Path(self._spill.name).glob("*"))
 
+    def out_of_memory(self) -> PgError:
+        """DuckDB's own message recommends settings that users cannot change."""
+        setting = "pg_memory_limit_mb" if self._limits.shares_memory else "query_memory_limit_mb"
+        return PgError(
+            SqlState.OUT_OF_MEMORY,
+            f"the query needs more than the {self.memory.limit_mb} MB of memory that it may use now: select fewer rows "
+            f"or columns, or raise {setting}",
+        )
+
     def close(self) -> None:
+        self.memory.close()
         self._connection.close()
         if self._spill is not None:
             self._spill.cleanup()

@@ -125,6 +125,7 @@ class Engine:
         self._schemas = Schemas(self._reader, list_tables or partial(ListingCache().tables, ""))
         self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
         self._duck = Duck(limits or Limits())
+        self.memory = self._duck.memory
         self._shapes = Shapes()
         self._is_in_call = False
 
@@ -278,7 +279,10 @@ class Engine:
             if isinstance(cause, PgError):
                 raise cause from None
             columns = (name for table in self._resolved.values() for name in table.schema.names)
-            raise error_of(cause or error, columns) from cause or error
+            failure = error_of(cause or error, columns)
+            if failure.state is SqlState.OUT_OF_MEMORY:
+                failure = self._duck.out_of_memory()
+            raise failure from cause or error
         except SqlglotError as error:
             raise PgError(SqlState.FEATURE_NOT_SUPPORTED, str(error)) from None
         except RecursionError:

@@ -10,8 +10,10 @@ from pathlib import Path
 
 import structlog
 
+from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
+from iotdb_cluster.apps.standard_sql.protocol.shared_memory import SharedMemory, pool_mb
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
@@ -56,6 +58,7 @@ class Watchdog:
         self.settings = settings
         self.permits = FairSemaphore(settings.pg_query_max_count)
         self.spare_permits = FairSemaphore(SPARE_PERMIT_COUNT)
+        self._shared_memory = SharedMemory(pool_mb(settings), settings.query_memory_limit_mb)
         self._used_bytes = used_bytes
         self._free_bytes = free_bytes
         self._exit_process = exit_process
@@ -117,10 +120,11 @@ class Watchdog:
 
     def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
+        borrowers = self._divide_memory(guards)
         # Each connection has a limit for its files, but together they could take the room that writes need.
         is_disk_low = self._free_bytes(self.settings) < DiskFloors.of_mb(self.settings.disk_reserve_mb).low_bytes
         for guard in guards:
-            if is_over_limit:
+            if is_over_limit or guard.memory in borrowers:
                 text = (
                     f"the queries on this port need more than pg_memory_limit_mb ({self.settings.pg_memory_limit_mb}) "
                     "together: try again, or select less"
@@ -132,6 +136,13 @@ class Watchdog:
                     f"({self.settings.disk_reserve_mb}) free: make room, or select less"
                 )
                 guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
+
+    def _divide_memory(self, guards: Sequence["QueryGuard"]) -> list[DuckMemory]:
+        """Return the memory of the queries that must stop."""
+        if not self.settings.pg_share_memory:
+            return []
+        running = [guard.memory for guard in guards if guard.memory is not None and guard.has_permit]
+        return self._shared_memory.divide(running)
 
     def _check_memory(self, now_s: float) -> bool:
         used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB
@@ -152,7 +163,9 @@ class QueryGuard:
         interrupt: Callable[[], None],
         has_client_left: Callable[[], bool],
         has_spilled: Callable[[], bool],
+        memory: DuckMemory | None = None,
     ) -> None:
+        self.memory = memory
         self._has_spilled = has_spilled
         self._watchdog = watchdog
         self._user = user
@@ -168,6 +181,10 @@ class QueryGuard:
         self._permit: Permit | None = None
         self._interrupted_at_s = inf
         """When the running step got its first interrupt."""
+
+    @property
+    def has_permit(self) -> bool:
+        return self._permit is not None
 
     def begin_statement(self, timeout_ms: int) -> None:
         """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""

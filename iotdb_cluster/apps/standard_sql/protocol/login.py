@@ -68,7 +68,11 @@ def open_engine(
     held: ExitStack,
 ) -> tuple[Engine, Variables]:
     """The engine lasts until `held` closes. Raises `PgError`."""
-    limits = Limits(memory_mb=settings.query_memory_limit_mb, spill_directory=spill_directory)
+    limits = Limits(
+        memory_mb=settings.query_memory_limit_mb,
+        spill_directory=spill_directory,
+        shares_memory=settings.pg_share_memory,
+    )
     engine = Engine(session, limits, list_tables=partial(listings.tables, request.user))
     held.callback(engine.close)
     variables = Variables(engine, request.user, _search_path(request, engine.schemas()))

@@ -175,7 +175,12 @@ class SqlServer:
             login.apply_options(request.options, variables, warn)
 
             guard = QueryGuard(
-                self._watchdog, request.user, engine.interrupt, channel.stream.has_hung_up, engine.has_spilled
+                self._watchdog,
+                request.user,
+                engine.interrupt,
+                channel.stream.has_hung_up,
+                engine.has_spilled,
+                engine.memory,
             )
             session = SqlSession(engine, variables, guard, warn)
             held.callback(session.portals.close_all)

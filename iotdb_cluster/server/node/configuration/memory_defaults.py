@@ -11,7 +11,7 @@ _BASE_MB = 512
 
 
 def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
-    """The settings whose default is too large for this memory, with their values. The `chosen` ones stay."""
+    """The settings whose default is too large for this memory or for the `chosen` ones, which stay themselves."""
     usual = Settings()
     sql_mb = memory.share_mb(4, least_mb=384, most_mb=usual.pg_memory_limit_mb)
     query_mb = memory.share_mb(16, least_mb=64, most_mb=usual.query_memory_limit_mb)
@@ -19,6 +19,8 @@ def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
         "query_memory_limit_mb": query_mb,
         "request_memory_limit_mb": memory.share_mb(64, least_mb=16, most_mb=usual.request_memory_limit_mb),
         "pg_memory_limit_mb": sql_mb,
+        # A limit that the user has set for each query holds on the PostgreSQL port, too.
+        "pg_share_memory": "query_memory_limit_mb" not in chosen,
         "pg_query_max_count": max(2, sql_mb // usual.query_memory_limit_mb),
         # A flush of all devices briefly needs twice as much again, and a backup or a snapshot copies the series.
         "series_memory_limit_mb": max(64, (memory.nominal_mb - _BASE_MB) // 4),

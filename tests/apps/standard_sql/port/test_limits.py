@@ -81,7 +81,7 @@ def test_a_query_does_not_spill_onto_a_disk_that_the_node_needs(node, root):
     sql = (
         "SELECT sum(n) FROM (SELECT row_number() OVER (ORDER BY md5(i::text)) n FROM generate_series(1, 2e7::int) i) s"
     )
-    with sql_port(node, query_memory_limit_mb=32) as port, port.connect() as connection:
+    with sql_port(node, query_memory_limit_mb=32, pg_share_memory=False) as port, port.connect() as connection:
         port.server._watchdog._free_bytes = lambda _: 2 * node.settings.disk_reserve_mb * MIB - 1
         connection.execute("SELECT pg_sleep(0.2)")
         with pytest.raises(psycopg.errors.DiskFull, match="disk_reserve_mb"):

@@ -1,0 +1,60 @@
+"""Divides the memory of the process among its large queries (docs/internals/standard-sql.md, "Memory")."""
+
+from collections.abc import Collection
+
+from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
+from iotdb_cluster.settings import Settings
+
+LARGE_MB = 16
+"""A connection gets a share once it uses so much. That is early enough to raise its limit before it gets there."""
+
+_GROWTH_FACTOR = 4
+"""Beside a larger query, a query gets at most this multiple of what it uses. So a small one does not halve the pool."""
+
+_PROCESS_MB = 256
+"""The process needs about so much for its libraries and connections."""
+
+
+def pool_mb(settings: Settings) -> int:
+    """A quarter is left for what DuckDB does not count: rows on their way, lists of devices, and small queries."""
+    return (settings.pg_memory_limit_mb - _PROCESS_MB) * 3 // 4
+
+
+class SharedMemory:
+    """Each connection may use `own_mb`, whatever the others do. It borrows more while the pool has it."""
+
+    def __init__(self, pool_mb: int, own_mb: int) -> None:
+        self._pool_mb = pool_mb
+        self._own_mb = own_mb
+        self._large: list[DuckMemory] = []
+        """Those with a share. An open cursor keeps its memory between steps, so they need not be running."""
+
+    def divide(self, running: Collection[DuckMemory]) -> list[DuckMemory]:
+        """Set the limits anew. Return those that must stop, because they keep borrowed memory that others need now."""
+        used_mb = {memory: memory.used_mb() for memory in dict.fromkeys([*self._large, *running])}
+        # A query keeps its share while it uses little between two of its phases.
+        going_on = set(running).intersection(self._large)
+        large = [memory for memory, size_mb in used_mb.items() if size_mb >= LARGE_MB or memory in going_on]
+        shares_mb = dict.fromkeys(self._large, self._own_mb) | self._shares_mb(large, used_mb)
+        for memory, share_mb in shares_mb.items():
+            memory.try_limit(min(share_mb, memory.limit_mb))
+        self._large = [memory for memory in shares_mb if memory in large or memory.limit_mb > self._own_mb]
+        # Only the memory that was really given back is lent again.
+        for memory in large:
+            free_mb = max(0, self._pool_mb - sum(each.limit_mb for each in self._large))
+            if memory.limit_mb < shares_mb[memory]:
+                memory.try_limit(min(shares_mb[memory], memory.limit_mb + free_mb))
+        keeping = [memory for memory in large if memory.limit_mb > shares_mb[memory]]
+        is_short = bool(keeping) and sum(memory.used_mb() for memory in large) > self._pool_mb
+        return keeping if is_short else []
+
+    def _shares_mb(self, large: list[DuckMemory], used_mb: dict[DuckMemory, int]) -> dict[DuckMemory, int]:
+        """Equal shares, but the largest query also gets what the smaller ones have no use for."""
+        shares_mb = {}
+        left_mb = self._pool_mb
+        for position, memory in enumerate(sorted(large, key=used_mb.__getitem__)):
+            count = len(large) - position
+            share_mb = left_mb if count == 1 else min(left_mb // count, _GROWTH_FACTOR * used_mb[memory])
+            shares_mb[memory] = max(self._own_mb, share_mb)
+            left_mb -= shares_mb[memory]
+        return shares_mb
