@@ -284,6 +284,10 @@ replica_num: 1
 # Maximum memory for new points of all groups. Beyond that, they are written to files.
 #memtable_limit_mb: 64
 
+# Memory for what queries have read from the data files of all groups. The default is lower with less than 8
+# GB of memory.
+#read_cache_mb: 512
+
 # Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower
 # with less than 64 GB of memory.
 #series_memory_limit_mb: 16384

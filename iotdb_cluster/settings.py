@@ -475,6 +475,12 @@ class Settings:
     memtable_limit_mb: int = STORAGE.setting(
         64, "Maximum memory for new points of all groups. Beyond that, they are written to files.", SIZE_MB
     )
+    read_cache_mb: int = STORAGE.setting(
+        512,
+        "Memory for what queries have read from the data files of all groups. The default is lower with less than 8 GB "
+        "of memory.",
+        _between(16, 1_048_576),
+    )
     series_memory_limit_mb: int = STORAGE.setting(
         16_384,
         "Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower "

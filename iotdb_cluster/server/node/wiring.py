@@ -30,6 +30,7 @@ from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_bytes
 from iotdb_cluster.storage.logstore.identity import IdentityStore
+from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.identity import Node
 
@@ -76,7 +77,7 @@ class Controllers:
             readers=readers,
             series_room=series_room,
         )
-        self.maker = GroupMaker(context, listener, hooks, bootstrap, store_settings)
+        self.maker = GroupMaker(context, listener, hooks, bootstrap, store_settings, NodeCaches(store_settings))
         self.start_files = StartFiles(*shared, identity)
         self.repairs = RepairController(
             context, groups, self.maker, self.start_files, lambda: self.replicas.post_context()

@@ -1,6 +1,6 @@
 """Limits of a group's store, and thresholds for its background work."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -9,7 +9,10 @@ from iotdb_cluster.types.precision import Precision
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
-    """Settings of one `GroupStore`. Sizes are in bytes, other numbers are counts."""
+    """Settings of one `GroupStore`. Sizes are in bytes, other numbers are counts.
+
+    The stores of a node share the memory for new points, and the caches.
+    """
 
     memtable_limit_bytes: int = 64 * MIB
     """The store asks for a flush when its points in memory exceed this."""
@@ -93,12 +96,26 @@ class StoreSettings:
     """Size of the cache of decoded columns, for single values and for devices that share a row group."""
     statistics_cache_bytes: int = 8 * MIB
     """Size of the cache of statistics that were read from files. Decoded columns do not displace them."""
+    summary_cache_bytes: int = 16 * MIB
+    """Size of the cache of the lists of series in summaries."""
     opened_files_bytes: int = 16 * MIB
     """Memory of data files that stay open for the next reader."""
     precision: Precision = Precision.MS
     """The unit of all times."""
     format: int = NEWEST_FORMAT
     """The format of the cluster, which new files have."""
+
+    def with_cache_bytes(self, total: int) -> "StoreSettings":
+        """Divide the budget of a node among its caches."""
+        sixteenth = total // 16
+        return replace(
+            self,
+            index_cache_bytes=6 * sixteenth,
+            column_cache_bytes=5 * sixteenth,
+            statistics_cache_bytes=sixteenth,
+            summary_cache_bytes=2 * sixteenth,
+            opened_files_bytes=2 * sixteenth,
+        )
 
     def rows_per_piece_with(self, columns: int) -> int:
         """The rows that a merge handles at a time. There are no columns if all points are deleted."""

@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.jobs.opening import (
     with_latest_indexes,
 )
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.schema.file import (
     load_schema,
 )
@@ -46,7 +47,13 @@ class GroupStore(StoreOrdering):
 
     @classmethod
     def open(
-        cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, at_least: LogIndex = 0
+        cls,
+        disk: Disk,
+        directory: str,
+        settings: StoreSettings,
+        submit: Submit,
+        at_least: LogIndex = 0,
+        caches: NodeCaches | None = None,
     ) -> "GroupStore":
         """Open the store in a directory. It is empty if the directory does not exist. An older format is converted.
 
@@ -54,11 +61,12 @@ class GroupStore(StoreOrdering):
         offset if the catalog, the schema or the footer of a recent file is damaged, or if a file is missing.
         `check_file` reads the rest.
         The files must cover the entry `at_least`, because the log has dropped it.
+        Without the `caches` of a node, the store has its own.
         """
         # Each request has a thread of its own, so the thread pools of pyarrow would be idle.
         pa.set_cpu_count(1)
         catalog = open_catalog(StoreDirectory(disk, directory, settings), at_least)
-        store = cls(disk, directory, settings, submit, catalog)
+        store = cls(disk, directory, settings, submit, catalog, caches or NodeCaches(settings))
         store._load()
         # This comes last, because a rescue may need the files that the manifest of a damaged store does not name.
         remove_leftovers(disk, directory, catalog.root, [*store._files, *catalog.other_paths])
@@ -81,7 +89,9 @@ class GroupStore(StoreOrdering):
         """
         place = StoreDirectory(disk, directory, settings)
         surviving = surviving_catalog(place, at_least)
-        store = cls(disk, directory, settings, submit, surviving or catalog_from_footers(place, on_read))
+        catalog = surviving or catalog_from_footers(place, on_read)
+        # Nobody drops this store, so shared caches would keep its files open.
+        store = cls(disk, directory, settings, submit, catalog, NodeCaches(settings))
         store.history.knows_generations = surviving is not None
         store._place.empty_directories.close()
         store._place.health.damaged.update(damage_at_start(place, store._catalog))
@@ -138,6 +148,7 @@ class GroupStore(StoreOrdering):
         """Remove the whole directory. The store must not be used afterwards."""
         self.history.close()
         self.summaries.close()
+        self._access.opened.close()
         self._place.empty_directories.close()
         self._place.disk.remove_directory(self._place.directory)
 

@@ -17,10 +17,10 @@ from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealt
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJobs
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.parquet.reader import (
     WAY_OUT,
     FileAccess,
-    ReadCache,
     verified_blocks,
 )
 from iotdb_cluster.storage.timeseries.pins import Pin, Retired
@@ -48,11 +48,17 @@ class StoreFiles(StoreReads):
     A file is removed only after a durable catalog has dropped it, and its last reader or snapshot has ended.
     """
 
-    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog) -> None:
+    def __init__(
+        self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog, caches: NodeCaches
+    ) -> None:
         self._place = StoreDirectory(disk, directory, settings)
-        opened = OpenedFiles(disk, directory, settings.opened_files_bytes, self._place.health)
-        caches = ReadCache(settings.column_cache_bytes), ReadCache(settings.statistics_cache_bytes)
-        super().__init__(FileAccess(opened, *caches, ReadCache(settings.index_cache_bytes)), settings)
+        access = FileAccess(
+            OpenedFiles(disk, directory, caches.idle_files, self._place.health),
+            caches.columns.new_section(),
+            caches.statistics.new_section(),
+            caches.indexes.new_section(),
+        )
+        super().__init__(access, caches.summaries.new_section(), settings)
         self._submit = submit
         self._catalog = catalog
         self._files = {file.directory_path: file for file in catalog.files}

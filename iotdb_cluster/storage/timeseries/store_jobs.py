@@ -28,6 +28,7 @@ from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import MEMORY
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
@@ -57,8 +58,10 @@ class StoreJobs(StoreFiles):
     Only the runtime's thread begins and finishes a job. Until a job is finished, readers see the state before it.
     """
 
-    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog) -> None:
-        super().__init__(disk, directory, settings, submit, catalog)
+    def __init__(
+        self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog, caches: NodeCaches
+    ) -> None:
+        super().__init__(disk, directory, settings, submit, catalog, caches)
         self.memtable_limit_bytes = settings.memtable_limit_bytes
         """May be changed at any time."""
         self._widened = NONE_WIDENED

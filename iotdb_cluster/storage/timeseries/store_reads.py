@@ -16,7 +16,8 @@ from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
@@ -49,6 +50,9 @@ _MATCHED_SERIES_MAX = 10_000
 _LISTED_FILES_MAX = 256
 """`devices_between` only saves work, so it loads the indexes of about so many files at most."""
 
+_BACKGROUND_CACHE_BYTES = 32 << 20
+"""The private caches of background work do not grow with those of the node."""
+
 Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
 Found = TypeVar("Found")
 
@@ -56,9 +60,9 @@ Found = TypeVar("Found")
 class StoreReads:
     """The part of `GroupStore` that answers reads."""
 
-    def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
+    def __init__(self, access: FileAccess, summary_cache: ReadCache, settings: StoreSettings) -> None:
         self._access = access
-        self.summaries = SummaryDirectory(access.opened.disk, access.opened.directory)
+        self.summaries = SummaryDirectory(access.opened.disk, access.opened.directory, summary_cache)
         self._state = StoreState(settings)
         self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
         """The last results of `series`, each with the version of the schema."""
@@ -273,7 +277,8 @@ class StoreReads:
             files = (self._state.databases.get(database) or Database(database)).files
             self._state.pins.add([files])
         access = self._access
-        caches = (ReadCache(each.limit_bytes) for each in (access.cache, access.statistics, access.indexes))
+        shared = access.cache, access.statistics, access.indexes
+        caches = (ReadCache(min(each.limit_bytes, _BACKGROUND_CACHE_BYTES)) for each in shared)
         try:
             yield files, FileAccess(access.opened, *caches)
         finally:

@@ -20,7 +20,8 @@ from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan

@@ -12,7 +12,8 @@ from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, load_index
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, load_index
 from iotdb_cluster.storage.timeseries.parquet.usable import check_whole
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore

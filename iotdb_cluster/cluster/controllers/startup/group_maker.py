@@ -23,6 +23,7 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.partition.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
+from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
@@ -52,7 +53,8 @@ def raft_settings(settings: Settings) -> RaftSettings:
 
 
 def store_settings(settings: Settings) -> StoreSettings:
-    return StoreSettings(memtable_limit_bytes=settings.memtable_limit_mb * MIB)
+    limits = StoreSettings(memtable_limit_bytes=settings.memtable_limit_mb * MIB)
+    return limits.with_cache_bytes(settings.read_cache_mb * MIB)
 
 
 def store_directory(header: NodeId) -> str:
@@ -72,6 +74,7 @@ class GroupMaker:
     bootstrap: Callable[[], Bootstrap | None]
     """The first nodes and settings of the cluster. None if this node does not know them."""
     store_settings: StoreSettings
+    caches: NodeCaches
 
     def meta(
         self, recovered: RecoveredGroup | None, initial_members: frozenset[NodeId], *, bootstrapped: bool
@@ -127,7 +130,8 @@ class GroupMaker:
         )
 
     def open_store(self, directory: str, at_least: LogIndex = 0) -> GroupStore:
-        return GroupStore.open(self.context.disk, directory, self._settings_of_stores(), self.context.submit, at_least)
+        disk, submit = self.context.disk, self.context.submit
+        return GroupStore.open(disk, directory, self._settings_of_stores(), submit, at_least, self.caches)
 
     def open_damaged_store(self, directory: str, at_least: LogIndex, on_read: Callable[[int], None]) -> GroupStore:
         disk, submit = self.context.disk, self.context.submit

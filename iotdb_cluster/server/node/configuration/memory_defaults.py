@@ -18,6 +18,7 @@ def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
     fitting = {
         "query_memory_limit_mb": query_mb,
         "request_memory_limit_mb": memory.share_mb(64, least_mb=16, most_mb=usual.request_memory_limit_mb),
+        "read_cache_mb": memory.share_mb(16, least_mb=64, most_mb=usual.read_cache_mb),
         "pg_memory_limit_mb": sql_mb,
         # A limit that the user has set for each query holds on the PostgreSQL port, too.
         "pg_share_memory": "query_memory_limit_mb" not in chosen,

@@ -15,7 +15,8 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, wi
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 

@@ -18,6 +18,9 @@ from iotdb_cluster.types.disk import Disk
 FOOTER_FACTOR, TEXT_FACTOR = 12, 5
 """An open file needs 12 times as much memory as its footer on disk, but only 5 times as much as our texts in it."""
 
+IDLE_MAX_COUNT = 2_048
+"""Each open file takes a descriptor and a mapping, however small its footer is."""
+
 
 class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
     """A file whose columns are read by position. Preparing them to be read by name would slow down each opening."""
@@ -38,22 +41,65 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
         return {}
 
 
-class OpenedFiles:
-    """The open files of one directory that no thread is reading. Any thread may borrow one.
+_Key = tuple[object, str]
+"""An object that stands for one `OpenedFiles`, and a path in its directory."""
 
-    pyarrow's readers crash if threads share them, so each thread gets a file for itself. Above the limit, the least
-    recently used files are closed, except for the last one.
+
+class IdleFiles:
+    """Open files that no thread is reading. Above the limit, the least recently used are closed, but not the last."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._limit = limit_bytes
+        self._lock = Lock()
+        self._files: OrderedDict[_Key, list[OpenedFile]] = OrderedDict()
+        """Least recently used first. A file that several threads read is opened for each."""
+        self._bytes = 0
+
+    def take(self, key: _Key) -> OpenedFile | None:
+        with self._lock:
+            idle = self._files.get(key)
+            if not idle:
+                return None
+            file = idle.pop()
+            self._bytes -= file.memory_bytes
+            return file
+
+    def add(self, key: _Key, file: OpenedFile) -> None:
+        with self._lock:
+            self._files.setdefault(key, []).append(file)
+            self._files.move_to_end(key)
+            self._bytes += file.memory_bytes
+            while len(self._files) > (1 if self._bytes > self._limit else IDLE_MAX_COUNT):
+                self._close(next(iter(self._files)))
+
+    def forget(self, key: _Key) -> None:
+        with self._lock:
+            self._close(key)
+
+    def forget_all(self, owner: object) -> None:
+        with self._lock:
+            for key in [key for key in self._files if key[0] is owner]:
+                self._close(key)
+
+    def _close(self, key: _Key) -> None:
+        self._bytes -= sum(file.memory_bytes for file in self._files.pop(key, ()))
+
+
+class OpenedFiles:
+    """The open files of one directory. Any thread may borrow one.
+
+    pyarrow's readers crash if threads share them, so each thread gets a file for itself.
     """
 
-    def __init__(self, disk: Disk, directory: str, limit_bytes: int, health: FileHealth) -> None:
+    def __init__(self, disk: Disk, directory: str, idle: IdleFiles | int, health: FileHealth) -> None:
+        """`idle` keeps the files between two readers. A number is the limit in bytes of a new one."""
         self.disk = disk
         self.directory = directory
         self._health = health
-        self._limit = limit_bytes
-        self._lock = Lock()
-        self._idle: OrderedDict[str, list[OpenedFile]] = OrderedDict()
-        """By path in the directory, least recently used first. A file that several threads read is opened for each."""
-        self._bytes = 0
+        self._idle = idle if isinstance(idle, IdleFiles) else IdleFiles(idle)
+        self._owner = object()
+        """A later store may have other files at the same paths, so the directory does not identify them."""
+        self._is_closed = False
 
     @contextmanager
     def borrow(
@@ -63,14 +109,16 @@ class OpenedFiles:
 
         The columns at the positions `text_leaves` keep their dictionaries when they are read.
         """
-        file = self._take(path)
+        file = self._idle.take((self._owner, path))
         if file is None:
             verify_footer()
             file = self._open(path, text_leaves())
         try:
             yield file
         finally:
-            self._give_back(path, file)
+            self._idle.add((self._owner, path), file)
+            if self._is_closed:
+                self.forget(path)
 
     @property
     def damaged_paths(self) -> frozenset[str]:
@@ -88,8 +136,12 @@ class OpenedFiles:
 
     def forget(self, path: str) -> None:
         """Close a file that will be removed. The disk keeps its content while it is open."""
-        with self._lock:
-            self._bytes -= sum(file.memory_bytes for file in self._idle.pop(path, ()))
+        self._idle.forget((self._owner, path))
+
+    def close(self) -> None:
+        """Keep no file open from now on, because the directory may be removed."""
+        self._is_closed = True
+        self._idle.forget_all(self._owner)
 
     def _open(self, path: str, text_leaves: Sequence[int]) -> OpenedFile:
         """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
@@ -97,20 +149,3 @@ class OpenedFiles:
         if path in self._health.unchecked or path in self._health.damaged:
             return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"), text_leaves)
         return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))), text_leaves)
-
-    def _take(self, path: str) -> OpenedFile | None:
-        with self._lock:
-            idle = self._idle.get(path)
-            if not idle:
-                return None
-            file = idle.pop()
-            self._bytes -= file.memory_bytes
-            return file
-
-    def _give_back(self, path: str, file: OpenedFile) -> None:
-        with self._lock:
-            self._idle.setdefault(path, []).append(file)
-            self._idle.move_to_end(path)
-            self._bytes += file.memory_bytes
-            while self._bytes > self._limit and len(self._idle) > 1:
-                self._bytes -= sum(closed.memory_bytes for closed in self._idle.popitem(last=False)[1])

@@ -1,12 +1,10 @@
 """Reads data files: checksums, the index, and the points of a series in one part."""
 
-from collections import OrderedDict
-from collections.abc import Container, Hashable, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
-from threading import Lock
 from typing import Any
 
 import numpy as np
@@ -39,6 +37,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
 from iotdb_cluster.storage.timeseries.parquet.hours import Hours, read_hour_statistics, read_hours
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table, statistics_in
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
@@ -143,44 +142,6 @@ So the cache keeps its times and decimals compact. It then holds more of them, a
 VALUE_BYTES = 8
 _COMPACT_VALUE_BYTES = 4
 """The range of a sensor mostly needs 2 bytes, and that of the times 4."""
-
-
-class ReadCache:
-    """Decoded columns of row groups, and what was computed of them. The least recently used ones are dropped first.
-
-    Any thread may use it. No lock is held while something is decoded or computed.
-    """
-
-    def __init__(self, limit_bytes: int) -> None:
-        self.limit_bytes = limit_bytes
-        self._lock = Lock()
-        self._kept: OrderedDict[Hashable, tuple[Any, int]] = OrderedDict()
-        self._bytes = 0
-
-    def get(self, key: Hashable) -> Any:
-        """The cached value of this key, or None."""
-        with self._lock:
-            found = self._kept.get(key)
-            if found is None:
-                return None
-            self._kept.move_to_end(key)
-            return found[0]
-
-    def put(self, key: Hashable, value: Any, size: int) -> None:
-        """Keep a value of so many bytes, unless it alone exceeds the limit."""
-        if size > self.limit_bytes:
-            return
-        with self._lock:
-            if key in self._kept:
-                return
-            self._kept[key] = (value, size)
-            self._bytes += size
-            while self._bytes > self.limit_bytes:
-                self._bytes -= self._kept.popitem(last=False)[1][1]
-
-    def forget(self, key: Hashable) -> None:
-        with self._lock:
-            self._bytes -= self._kept.pop(key, (None, 0))[1]
 
 
 @dataclass(frozen=True, slots=True)

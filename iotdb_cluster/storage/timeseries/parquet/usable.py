@@ -22,11 +22,11 @@ from iotdb_cluster.storage.timeseries.parquet.fills import fill_patterns, points
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import (
     WAY_OUT,
     FileAccess,
     FileReader,
-    ReadCache,
     load_index,
     verify_file,
     verify_footer,

@@ -9,7 +9,7 @@ import structlog
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.reader import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.summaries.coverage import NO_COVERAGE, Coverage
 from iotdb_cluster.storage.timeseries.summaries.format import digest_of
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary, load_summary_index
@@ -19,8 +19,6 @@ log = structlog.get_logger()
 
 SUMMARIES_DIRECTORY = "summaries"
 """No database has this name."""
-
-_SERIES_CACHE_BYTES = 16 << 20
 
 
 @dataclass(slots=True)
@@ -41,10 +39,10 @@ class SummaryDirectory:
     finds other bytes under a path that it knows.
     """
 
-    def __init__(self, disk: Disk, store_directory: str) -> None:
+    def __init__(self, disk: Disk, store_directory: str, cache: ReadCache) -> None:
         self._disk = disk
         self._directory = f"{store_directory}/{SUMMARIES_DIRECTORY}"
-        self._cache = ReadCache(_SERIES_CACHE_BYTES)
+        self._cache = cache
         self._lock = RLock()
         self._databases: dict[str, _DatabaseSummaries] = {}
         self._disk_lock = Lock()

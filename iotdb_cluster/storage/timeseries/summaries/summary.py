@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, joined_runs
-from iotdb_cluster.storage.timeseries.parquet.reader import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.summaries.format import (
     HEAD_BYTES,
     SummaryIndex,

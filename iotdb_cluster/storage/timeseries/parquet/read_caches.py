@@ -1,0 +1,82 @@
+"""The caches that all stores of a node share (docs/internals/storage.md, "Read caches")."""
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from copy import copy
+from dataclasses import dataclass, field
+from threading import Lock
+from typing import Any
+
+from iotdb_cluster.storage.timeseries.parquet.opened_files import IdleFiles
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+
+
+@dataclass(slots=True)
+class _Entries:
+    lock: Lock = field(default_factory=Lock)
+    kept: OrderedDict[Hashable, tuple[Any, int]] = field(default_factory=OrderedDict)
+    """Values and their sizes by section and key, least recently used first."""
+    size_bytes: int = 0
+
+
+class ReadCache:
+    """What was read from files, or computed of them. The least recently used values are dropped first.
+
+    Any thread may use it. No lock is held while something is decoded or computed.
+    """
+
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self._entries = _Entries()
+        self._section = object()
+
+    def new_section(self) -> "ReadCache":
+        """A cache that shares the memory and the limit of this one, but none of its keys.
+
+        A store that is dropped and made again has the same directory, and gives other files the same names. So a
+        section has no name. It is an object, which its entries keep alive until they are displaced.
+        """
+        cache = copy(self)
+        cache._section = object()
+        return cache
+
+    def get(self, key: Hashable) -> Any:
+        """The cached value of this key, or None."""
+        entries = self._entries
+        own_key = self._section, key
+        with entries.lock:
+            found = entries.kept.get(own_key)
+            if found is None:
+                return None
+            entries.kept.move_to_end(own_key)
+            return found[0]
+
+    def put(self, key: Hashable, value: Any, size: int) -> None:
+        """Keep a value of so many bytes, unless it alone exceeds the limit."""
+        if size > self.limit_bytes:
+            return
+        entries = self._entries
+        own_key = self._section, key
+        with entries.lock:
+            if own_key in entries.kept:
+                return
+            entries.kept[own_key] = (value, size)
+            entries.size_bytes += size
+            while entries.size_bytes > self.limit_bytes:
+                entries.size_bytes -= entries.kept.popitem(last=False)[1][1]
+
+    def forget(self, key: Hashable) -> None:
+        entries = self._entries
+        with entries.lock:
+            entries.size_bytes -= entries.kept.pop((self._section, key), (None, 0))[1]
+
+
+class NodeCaches:
+    """Each store takes a section of each cache. The kinds stay apart, so that a long scan displaces no index."""
+
+    def __init__(self, settings: StoreSettings) -> None:
+        self.indexes = ReadCache(settings.index_cache_bytes)
+        self.columns = ReadCache(settings.column_cache_bytes)
+        self.statistics = ReadCache(settings.statistics_cache_bytes)
+        self.summaries = ReadCache(settings.summary_cache_bytes)
+        self.idle_files = IdleFiles(settings.opened_files_bytes)
