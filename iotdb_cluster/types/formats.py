@@ -150,6 +150,8 @@ class Feature(Enum):
 
     UNKNOWN_RANGES = FORMAT_10, "offers with unknown time ranges, and manifests that tell which times have changed"
 
+    DISPUTE_VERDICTS = FORMAT_10, "outvoted replicas, comparisons of any time range, and the command resolve"
+
     TILES = FORMAT_10, "ranges of series for data files, and history that is ordered by series"
     COPIES_IN_STEPS = FORMAT_10, "replicas that are incomplete until the last step of their copy"
 

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
-from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from
+from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from, periods_of
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
@@ -20,6 +20,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RECENT_DELETIONS = 128
@@ -52,6 +53,14 @@ class PresentDatabase:
     def periods_from(self, time: int) -> Iterator[Period]:
         """See `periods_from` in history/periods.py."""
         return periods_from(self.files, deletions_of(self.owner.path, self.all_deletions), time)
+
+    def periods_within(self, first: int, last: int) -> list[Period]:
+        """The periods with files in a time range. Further deletions hide their points outside of it."""
+        path = self.owner.path
+        files = self.files.between(first, last)
+        number = max([self.next_deletion, *(file.clean + 1 for file in files)])
+        outside = Deletion(number, path, first - 1), Deletion(number + 1, path, GREATEST_TIME, since=last + 1)
+        return list(periods_of(files, [*deletions_of(path, self.all_deletions), *outside]))
 
     def has_only_got_rows_since(self, earlier: "PresentDatabase") -> bool:
         """True if each entry since then has left the database as it was, or added rows that are still in memory."""
@@ -100,7 +109,12 @@ class StoreHistory:
 
     def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
         """The time ranges of a snapshot of this store for which it is no source. Every offer names them."""
-        return tuple(sorted(self.damaged_ranges(manifest)))
+        outvoted = [
+            UnknownRange(database.path, span.first, span.last, UnknownCause.OUTVOTED)
+            for database in manifest.databases
+            for span in self.disputes.verdict_on(database.path).outvoted
+        ]
+        return tuple(sorted([*self.damaged_ranges(manifest), *outvoted]))
 
     def damaged_ranges(self, manifest: Manifest) -> set[UnknownRange]:
         health = self._place.health

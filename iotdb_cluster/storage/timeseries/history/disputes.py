@@ -1,13 +1,14 @@
 """The times at which a replica differs from another one (docs/internals/storage.md, "Replicas that differ").
 
 Layout of the file: the CRC-32 of the rest as u32, little-endian, then JSON with `[first, last]` pairs by database.
-It exists only while there is a dispute.
+From format 10 on, its key `verdicts` may have the `Verdict` of each database. The file exists only during a dispute.
 """
 
 import json
 import zlib
 from collections.abc import Iterable, Mapping
 from threading import Lock
+from typing import Any, TypeVar
 
 import structlog
 
@@ -17,84 +18,157 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import decoding_json, who
 from iotdb_cluster.types.backlog import Span, joined
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.disputes import Difference, Verdict
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.periods import Checksum
 
 log = structlog.get_logger()
 
 _CRC_BYTES = 4
 
+_VERDICTS = "verdicts"
+"""No database has this name, because each one begins with `root`."""
+
+T = TypeVar("T")
 Spans = tuple[Span, ...]
 
 
 class Disputes:
     """A copy keeps the files of these times aside before it replaces them. They outlast merges and restarts.
 
-    Thread-safe, but not for the runtime's thread, because it reads and writes its file.
+    Thread-safe. A turn may read it, but not change it, because that writes its file. Each mapping is replaced as a
+    whole, so callers may keep it.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._path = f"{directory}/{DISPUTES_FILE}"
         self._lock = Lock()
-        self._spans: Mapping[str, Spans] | None = None
-        """It is replaced as a whole, so that callers may keep it."""
+        self._spans: Mapping[str, Spans] = {}
+        self.verdicts: Mapping[str, Verdict] = {}
+        """Invariant: each of these databases has disputed times."""
+        self._saved_verdicts: Mapping[str, Verdict] = {}
         self._is_closed = False
+        self.comparison_requests = 0
+        self.served_requests = 0
+        """The value of `comparison_requests` at the beginning of the last comparison that has ended."""
+        if disk.exists(self._path):
+            self._load()
 
     def by_database(self) -> Mapping[str, Spans]:
+        return self._spans
+
+    def verdict_on(self, database: str) -> Verdict:
+        return self.verdicts.get(database, Verdict())
+
+    @property
+    def is_outvoted(self) -> bool:
+        return any(verdict.outvoted for verdict in self.verdicts.values())
+
+    def suspects(self, peer: NodeId) -> bool:
+        return any(peer in verdict.suspects for verdict in self.verdicts.values())
+
+    @property
+    def awaits_comparison(self) -> bool:
+        return self.comparison_requests > self.served_requests
+
+    def request_comparison(self) -> None:
         with self._lock:
-            return self._loaded()
+            self.comparison_requests += 1
 
     def add(self, database: str, spans: Iterable[Span]) -> None:
         """The times are durable when this returns. Many spans are joined, so they may cover more."""
         with self._lock:
-            before = self._loaded()
-            self._replace({**before, database: joined([*before.get(database, ()), *spans])})
+            after = {**self._spans, database: joined([*self._spans.get(database, ()), *spans])}
+            self._save(after, self._saved_verdicts)
+
+    def record(self, database: str, verdict: Verdict, *, is_durable: bool) -> None:
+        """Replace the verdict on a database. Its times must have been added. Before format 10, it stays in memory."""
+        with self._lock:
+            verdicts = (
+                _without(self.verdicts, database) if verdict == Verdict() else {**self.verdicts, database: verdict}
+            )
+            if is_durable:
+                self._save(self._spans, verdicts)
+            self.verdicts = verdicts
 
     def end(self, database: str, seen: Spans) -> None:
         """End the dispute that `by_database` gave before a comparison, unless `add` has renewed it since."""
         with self._lock:
-            before = self._loaded()
-            if before.get(database) is seen:
-                self._replace({path: spans for path, spans in before.items() if path != database})
+            if self._spans.get(database) is seen:
+                self._save(_without(self._spans, database), _without(self._saved_verdicts, database))
+                self.verdicts = _without(self.verdicts, database)
 
     def close(self) -> None:
         """Write no more. A later write would create the directory of a dropped replica again."""
         with self._lock:
             self._is_closed = True
 
-    def _replace(self, spans: Mapping[str, Spans]) -> None:
-        if spans != self._spans and not self._is_closed:
+    def _save(self, spans: Mapping[str, Spans], verdicts: Mapping[str, Verdict]) -> None:
+        if (spans, verdicts) != (self._spans, self._saved_verdicts) and not self._is_closed:
             if spans:
-                self._disk.write_durably(self._path, _encoded(spans))
+                self._disk.write_durably(self._path, _encoded(spans, verdicts))
             else:
                 self._disk.remove(self._path)
         self._spans = spans
+        self._saved_verdicts = verdicts
 
-    def _loaded(self) -> Mapping[str, Spans]:
-        if self._spans is None:
-            try:
-                self._spans = _decoded(read_stored(self._disk, self._path)) if self._disk.exists(self._path) else {}
-            except (Corruption, MalformedInput) as damage:
-                # The next comparison of either replica notes these times again.
-                log.warning("disputes_damaged", path=self._path, reason=str(damage))
-                self._spans = {}
-        return self._spans
+    def _load(self) -> None:
+        try:
+            self._spans, self._saved_verdicts = _decoded(read_stored(self._disk, self._path))
+        except (Corruption, MalformedInput) as damage:
+            # The next comparison of either replica notes these times again.
+            log.warning("disputes_damaged", path=self._path, reason=str(damage))
+        self.verdicts = self._saved_verdicts
+        self.request_comparison()
 
 
-def _encoded(spans: Mapping[str, Spans]) -> bytes:
-    listed = {database: [[span.first, span.last] for span in own] for database, own in spans.items()}
+def _without(by_database: Mapping[str, T], database: str) -> dict[str, T]:
+    return {path: value for path, value in by_database.items() if path != database}
+
+
+def _encoded(spans: Mapping[str, Spans], verdicts: Mapping[str, Verdict]) -> bytes:
+    listed: dict[str, object] = {database: _spans_json(own) for database, own in spans.items()}
+    if verdicts:
+        listed[_VERDICTS] = {database: _verdict_json(verdict) for database, verdict in verdicts.items()}
     body = json.dumps(listed, sort_keys=True).encode("ascii")
     return _crc_of(body) + body
 
 
-def _decoded(data: bytes) -> dict[str, Spans]:
+def _spans_json(spans: Spans) -> list[list[int]]:
+    return [[span.first, span.last] for span in spans]
+
+
+def _verdict_json(verdict: Verdict) -> dict[str, object]:
+    differences = [
+        [peer, each.first, each.last, each.own.points, each.own.total, each.other.points, each.other.total]
+        for peer, own in sorted(verdict.differences.items())
+        for each in own
+    ]
+    return {"differences": differences, "outvoted": _spans_json(verdict.outvoted)}
+
+
+def _decoded(data: bytes) -> tuple[dict[str, Spans], dict[str, Verdict]]:
     body = data[_CRC_BYTES:]
     if data[:_CRC_BYTES] != _crc_of(body):
         raise MalformedInput("the checksum is wrong")
     with decoding_json(_CRC_BYTES):
-        return {
-            database: joined(Span(whole_number(first), whole_number(last)) for first, last in listed)
-            for database, listed in dict(json.loads(body)).items()
-        }
+        listed = dict(json.loads(body))
+        verdicts = {database: _verdict_of(raw) for database, raw in dict(listed.pop(_VERDICTS, {})).items()}
+        return {database: _spans_of(pairs) for database, pairs in listed.items()}, verdicts
+
+
+def _spans_of(pairs: Any) -> Spans:
+    return joined(Span(whole_number(first), whole_number(last)) for first, last in pairs)
+
+
+def _verdict_of(raw: Any) -> Verdict:
+    differences: dict[NodeId, list[Difference]] = {}
+    for numbers in raw["differences"]:
+        peer, first, last, own_points, own_total, other_points, other_total = map(whole_number, numbers)
+        difference = Difference(first, last, Checksum(own_points, own_total), Checksum(other_points, other_total))
+        differences.setdefault(NodeId(peer), []).append(difference)
+    return Verdict({peer: tuple(own) for peer, own in differences.items()}, _spans_of(raw["outvoted"]))
 
 
 def _crc_of(body: bytes) -> bytes:

@@ -1,0 +1,87 @@
+"""What a replica concludes from its differences with others (docs/internals/storage.md, "Outvoted replicas")."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping, overlapping_sets
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A time range in which two replicas had other points after the same entry."""
+
+    first: int
+    last: int
+    own: Checksum
+    other: Checksum
+
+    @property
+    def excess(self) -> Checksum:
+        """Equal points cancel out. So this identifies the points that differ, whatever the borders of the range are."""
+        return self.own - self.other
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The result for one database and one peer. `skipped` are the time ranges that could not be compared."""
+
+    differences: Sequence[Difference]
+    skipped: Sequence[Span]
+
+    @property
+    def unconfirmed_from(self) -> int | None:
+        """All points before this time are equal. None if all points are."""
+        return min((each.first for each in self._unconfirmed()), default=None)
+
+    def shows_equal(self, spans: Sequence[Span]) -> bool:
+        return not overlapping(spans, self._unconfirmed())
+
+    def _unconfirmed(self) -> list[TimeRange]:
+        return [*self.differences, *self.skipped]
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """What the comparisons of one replica have found in one database. `tests/models/disputes.py` searches the rules."""
+
+    differences: Mapping[NodeId, Sequence[Difference]] = field(default_factory=dict)
+    """For each peer that differs, in the order of time."""
+    outvoted: tuple[Span, ...] = ()
+    """The replica is no source for these times."""
+
+    def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> "Verdict":
+        """The verdict after some of the other voters were compared. The differences with the rest stay."""
+        latest = {**self.differences, **{peer: each.differences for peer, each in comparisons.items()}}
+        differences = {peer: tuple(latest[peer]) for peer in peers if latest.get(peer)}
+        majority = (len(peers) + 1) // 2 + 1
+        # A mark must outlast the loss of a voter. Otherwise this replica could be the source of its successor.
+        remaining = [
+            span
+            for span in self.outvoted
+            if 1 + sum(each.shows_equal([span]) for each in comparisons.values()) < majority
+        ]
+        return Verdict(differences, joined([*remaining, *_outvoted_times(differences, majority)]))
+
+    @property
+    def suspects(self) -> set[NodeId]:
+        """The peers that differ where this replica is not outvoted. They may be outvoted themselves."""
+        return {
+            peer
+            for peer, differences in self.differences.items()
+            if len(overlapping(differences, self.outvoted)) < len(differences)
+        }
+
+
+def _outvoted_times(differences: Mapping[NodeId, Sequence[Difference]], majority: int) -> Iterator[Span]:
+    """Peers that differ from this replica by the same points are equal to each other."""
+    with_peers = [(difference, peer) for peer, own in differences.items() for difference in own]
+    with_peers.sort(key=lambda pair: pair[0].first)
+    for first, last, members in overlapping_sets(with_peers, lambda pair: (pair[0].first, pair[0].last)):
+        excesses: dict[NodeId, Checksum] = {}
+        for difference, peer in members:
+            excesses[peer] = excesses.get(peer, Checksum()) + difference.excess
+        if max(Counter(excesses.values()).values()) >= majority:
+            yield Span(first, last)
