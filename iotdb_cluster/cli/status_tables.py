@@ -1,6 +1,6 @@
 """Shows the state of a cluster with the details of Raft. Scripts read these lines, so their words and order stay."""
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from math import ceil
 
 from rich.console import Console
@@ -12,9 +12,11 @@ from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.report import group_name
 from iotdb_cluster.types.zones import zone_of
 
@@ -99,6 +101,24 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
         _show_background_work(node, console)
     if status.change is not None:
         console.print(f"[yellow]under way[/]: {status.change}")
+    # During a dispute, its fault says more, and an earlier comparison would contradict it.
+    if status.comparisons and not any(problem.kind == "replicas_differ" for problem in status.problems):
+        console.print(_comparison_text(status), markup=False, soft_wrap=True)
+
+
+def _comparison_text(status: ClusterStatus) -> str:
+    """What holds for all groups together."""
+    made = [comparison for comparison in status.comparisons.values() if comparison is not None]
+    if missing := len(status.comparisons) - len(made):
+        groups = f" in {counted(missing, 'data group')}" if made else ""
+        return f"replicas: not compared{groups} since the nodes started"
+    age = duration_text(max(comparison.age_s for comparison in made))
+    limits = [(each.equal_before, each.database) for each in made if each.equal_before is not None]
+    if not limits:
+        return f"replicas: found equal {age} ago, in all points"
+    time, database = min(limits)
+    before = time_text(time, UTC, Precision(status.timestamp_precision or Precision.MS)) or time
+    return f"replicas: found equal {age} ago, up to {before}; {database} has later points that were not compared"
 
 
 def _show_background_work(node: NodeStatus, console: Console) -> None:

@@ -17,7 +17,7 @@ from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.messages.wording import counted
-from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, group_name
+from iotdb_cluster.types.status.report import ComparisonReport, DatabaseReport, MoveReport, Report, group_name
 
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25
@@ -167,6 +167,8 @@ class ClusterStatus:
     This is not among the `problems`, because one bad line of a collector must fail no check.
     """
     replica_copies: tuple[ReplicaCopyStatus, ...] = ()
+    comparisons: dict[NodeId, ComparisonReport | None] = field(default_factory=dict)
+    """The latest one of each data group with several voters, by header. None if no running member has made one."""
 
     @property
     def can_write(self) -> bool:
@@ -342,7 +344,17 @@ def status_of(survey: Survey) -> ClusterStatus:
         backup_age_s=_backup_age_s(reports),
         refused_write_age_s=_refused_write_age_s(reports),
         replica_copies=_replica_copies(reports),
+        comparisons=_comparisons(survey),
     )
+
+
+def _comparisons(survey: Survey) -> dict[NodeId, ComparisonReport | None]:
+    comparisons: dict[NodeId, ComparisonReport | None] = {}
+    for group in survey.needed_groups:
+        if group.header is not None and len(group.voters) > 1:
+            reported = filter(None, (report.comparisons.get(group.header) for report in survey.reports.values()))
+            comparisons[group.header] = min(reported, key=lambda comparison: comparison.age_s, default=None)
+    return comparisons
 
 
 def _refused_write_age_s(reports: Sequence[Report]) -> int | None:

@@ -3,14 +3,16 @@
 Replicas never stand at the same log entry on request. So this one looks at its database before it asks the other, and
 again after it has applied as much as the other had. If it has only got rows in between, each time range without rows in
 memory has had the same points all the while, also after the entry at which the other one has looked. There the two must
-be equal. All other ranges, and those whose checksums are not known yet, are left to a later comparison.
+be equal. A first pass compares the saved checksums of whole periods. In a partition that is being written, the periods
+of both replicas form a chain up to the rows in memory. So both then read each skipped range up to its first row in
+memory. The rest is left to a later comparison.
 
 A difference is reported only once both replicas protect their files of its times. `tests/models/disputes.py` searches
 these rules.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from operator import attrgetter
 
 import structlog
@@ -18,7 +20,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.offered_history import PAGE_FILES
-from iotdb_cluster.errors import Busy, MalformedInput, UnknownGroup
+from iotdb_cluster.errors import Busy, FileDamaged, MalformedInput, UnknownGroup
 from iotdb_cluster.protocol.payloads.periods import (
     DisputedTimes,
     ListedPeriod,
@@ -30,9 +32,12 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.store_history import PresentDatabase
-from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.backlog import Span, joined, subtracted
+from iotdb_cluster.types.disputes import Comparison, Difference
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node
-from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, TimeRange, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, overlapping, pair_up, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 log = structlog.get_logger()
@@ -45,23 +50,8 @@ COMPARISON_ATTEMPTS = 3
 
 LOGGED_RANGES = 10
 
-
-@dataclass(frozen=True, slots=True)
-class Difference:
-    """A time range in which two replicas had other points after the same entry."""
-
-    first: int
-    last: int
-    own: Checksum
-    other: Checksum
-
-
-@dataclass(frozen=True, slots=True)
-class Comparison:
-    """The result for one database and one peer. `skipped` are the time ranges that could not be compared."""
-
-    differences: list[Difference]
-    skipped: list[TimeRange]
+EXACT_READ_BYTES = 320 * MIB
+"""A replica reads at most so much for one range. That is more than a partition of numbers that do not compress."""
 
 
 async def present_page(member: DataGroupMember, request: PresentRequest, deadline: Deadline) -> PresentPage:
@@ -71,6 +61,10 @@ async def present_page(member: DataGroupMember, request: PresentRequest, deadlin
     applied, present = await _present(member, request.database, request.at_least, deadline)
     if present is None:
         return PresentPage(applied, GREATEST_TIME, ())
+    if request.is_exact:
+        checksum = _exact_checksum(member, present, Span(request.first, request.last))
+        whole = PeriodSummary(request.first, request.last, 0, checksum)
+        return PresentPage(applied, request.last, (ListedPeriod.of(whole),))
     periods: list[Period] = []
     file_count = 0
     last = GREATEST_TIME
@@ -88,7 +82,11 @@ async def present_page(member: DataGroupMember, request: PresentRequest, deadlin
 def _note_dispute(member: DataGroupMember, request: PresentRequest) -> None:
     history, spans = member.store.history, request.disputed_spans()
     if history.present(request.database) is not None:
+        known = overlapping(spans, history.disputes.by_database().get(request.database, ()))
         history.disputes.add(request.database, spans)
+        if len(known) < len(spans):
+            # Only its own comparisons tell this replica whether it is outvoted.
+            history.disputes.request_comparison()
     if history.is_copying:
         raise Busy("a running copy may have chosen the files that it replaces before it knew of the dispute")
 
@@ -128,34 +126,116 @@ def _with_unresolved(comparison: Comparison, earlier: Sequence[Difference]) -> C
 
 
 async def _compare(peer: Node, member: DataGroupMember, database: str, disputed: Sequence[Span]) -> Comparison:
+    request = PresentRequest(database, LEAST_TIME, 0, tuple(DisputedTimes(span.first, span.last) for span in disputed))
+    comparison, in_memory = await _compare_periods(peer, member, request)
+    if not supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
+        return comparison
+    differences = list(comparison.differences)
+    compared: list[Span] = []
+    clock = member.context.clock
+    deadline = _read_deadline(member)
+    for span in _older_parts(comparison.skipped, in_memory, disputed):
+        if deadline.has_passed(clock.now_ms()):
+            break
+        own, other = await _exact_checksums(peer, member, replace(request, first=span.first, last=span.last))
+        if own is not None and other is not None:
+            compared.append(span)
+            if own != other:
+                differences.append(Difference(span.first, span.last, own, other))
+    return Comparison(differences, subtracted(comparison.skipped, compared))
+
+
+async def _compare_periods(
+    peer: Node, member: DataGroupMember, request: PresentRequest
+) -> tuple[Comparison, list[Span]]:
+    """Compare by saved checksums. Also return the times of the rows that either replica has in memory."""
     differences: list[Difference] = []
-    skipped: list[TimeRange] = []
-    named = tuple(DisputedTimes(span.first, span.last) for span in disputed)
+    skipped: list[Span] = []
+    in_memory: list[Span] = []
     first = LEAST_TIME
     while first <= GREATEST_TIME:
-        present, page = await _both_at_one_entry(peer, member, database, first, named)
-        checksums = member.store.history.checksums_of(database, present.widened)
+        present, page = await _both_at_one_entry(peer, member, replace(request, first=first))
+        checksums = member.store.history.checksums_of(request.database, present.widened)
         for pair in _pairs(present, checksums, page, first):
             own = sum_of(each.checksum for each in pair.own)
             other = sum_of(each.checksum for each in pair.other)
             if own is None or other is None or pair.last > page.last:
-                skipped.append(pair)
+                skipped.append(Span(pair.first, pair.last))
+                in_memory += [Span(each.first, each.last) for each in (*pair.own, *pair.other) if not each.size]
             elif own != other:
                 differences.append(Difference(pair.first, pair.last, own, other))
         first = page.last + 1
-    return Comparison(differences, skipped)
+    return Comparison(differences, skipped), in_memory
+
+
+def _older_parts(skipped: Sequence[Span], in_memory: Sequence[Span], disputed: Sequence[Span]) -> list[Span]:
+    """Each skipped range up to its first row in memory.
+
+    Time may run out, so disputed ones come first, and then the newest. Older periods get saved checksums anyway.
+    """
+    parts: list[Span] = []
+    for pair in pair_up(skipped, in_memory):
+        last = min((span.first - 1 for span in pair.other), default=pair.last)
+        if pair.first <= last:
+            parts.append(Span(pair.first, last))
+    urgent = set(overlapping(parts, disputed))
+    return sorted(parts, key=lambda span: (span not in urgent, -span.first))
+
+
+async def _exact_checksums(
+    peer: Node, member: DataGroupMember, request: PresentRequest
+) -> tuple[Checksum | None, Checksum | None]:
+    """The own checksum of the requested range, and that of the peer. Either may be unknown."""
+    try:
+        present, page = await _both_at_one_entry(peer, member, replace(request, is_exact=True))
+    except Busy:
+        return None, None  # The range counts as skipped, and the results for all other ranges hold.
+    if any((listed.first, listed.last) != (request.first, request.last) for listed in page.periods):
+        raise MalformedInput(f"{peer} has read another time range of {request.database} than it was asked for")
+    other = sum_of(listed.summary().checksum for listed in page.periods)
+    own = None if other is None else _exact_checksum(member, present, Span(request.first, request.last))
+    return own, other
+
+
+def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: Span) -> Checksum | None:
+    """None if the range has rows in memory, or if its files cannot be read now, or not soon enough."""
+    history, path = member.store.history, present.owner.path
+    if any(first <= span.last and span.first <= last for first, last in present.memory_spans()):
+        return None
+    checksums = history.checksums_of(path, present.widened)
+    periods = present.periods_within(span.first, span.last)
+    if sum(period.size for period in periods if checksums.known(period) is None) > EXACT_READ_BYTES:
+        return None
+    deadline = _read_deadline(member)
+
+    def check_stop() -> None:
+        if member.is_closed or deadline.has_passed(member.context.clock.now_ms()):
+            raise Busy("the comparison has no time left")
+
+    with history.pinned(path) as pinned:
+        if pinned is None or not all(file in pinned.files for period in periods for file in period.files):
+            return None
+        try:
+            return sum_of(checksums.computed(period, check_stop) for period in periods)
+        except (Busy, FileDamaged):
+            return None  # `status` shows how far the comparison came, and the store has noted any damage.
+
+
+def _read_deadline(member: DataGroupMember) -> Deadline:
+    """Reading ends well before the caller stops waiting for the response."""
+    return Deadline.after(member.context.clock, member.context.settings.connection_time_out_ms // 2)
 
 
 async def _both_at_one_entry(
-    peer: Node, member: DataGroupMember, database: str, first: int, disputed: tuple[DisputedTimes, ...]
+    peer: Node, member: DataGroupMember, asked: PresentRequest
 ) -> tuple[PresentDatabase, PresentPage]:
-    context = member.context
+    context, database = member.context, asked.database
     for _ in range(PAGE_ATTEMPTS):
         deadline = Deadline.after(context.clock, context.settings.connection_time_out_ms)
         applied, before = await _present(member, database, 0, deadline)
-        request = encode_record(PresentRequest(database, first, applied, disputed))
+        request = encode_record(replace(asked, at_least=applied))
         page = decode_message(PresentPage, await context.peers.present_periods(peer, member.group, request))
-        if page.applied < applied or page.last < first:
+        if page.applied < applied or page.last < asked.first:
             raise MalformedInput(f"{peer} lists {database} for an earlier entry or time than it was asked for")
         _, after = await _present(member, database, page.applied, deadline)
         if before is not None and after is not None and after.has_only_got_rows_since(before):

@@ -11,6 +11,7 @@ from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import read_record
 from iotdb_cluster.types.backlog import SPANS_MAX, Span
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 
@@ -128,6 +129,9 @@ class PresentRequest:
     at_least: Annotated[int, 3]
     disputed: Annotated[tuple[DisputedTimes, ...], 4] = ()
     """The caller has found other points at these times. The replica saves that before it responds."""
+    last: Annotated[int, 5] = GREATEST_TIME
+    is_exact: Annotated[bool, 6] = False
+    """From format 10 on: the response has one period from `first` to `last`. The replica reads its files for that."""
 
     def disputed_spans(self) -> list[Span]:
         """Raise `MalformedInput`."""

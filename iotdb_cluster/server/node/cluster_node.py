@@ -232,6 +232,7 @@ class ClusterNode:
             name_troubles=self._name_troubles(),
             snapshots=self._controllers.maker.hooks.receiver.reports(),
             differences=self._controllers.repairs.history.reports(),
+            comparisons=self._controllers.repairs.history.comparison_reports(),
             failing_processes=self.failing_processes(),
             has_gateway=self.has_gateway(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),

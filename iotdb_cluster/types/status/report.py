@@ -8,7 +8,7 @@ import dataclasses
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, cast, get_args, get_origin
+from typing import Any, TypeVar, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.buckets import bucket_of
@@ -102,6 +102,19 @@ class DifferenceReport:
     own_points: int
     peer_points: int
     """The points of each replica in these ranges."""
+    is_outvoted: bool = False
+    """A majority of equal replicas differs from this one in some of these ranges."""
+
+
+@dataclass(frozen=True, slots=True)
+class ComparisonReport:
+    """How far the replica of this node was last found equal to those of all other voters."""
+
+    age_s: int
+    equal_before: int | None = None
+    """All points before this time were equal. None if all points were."""
+    database: str = ""
+    """The database whose points at that time were not compared, or have differed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -447,6 +460,8 @@ class Report:
     snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
     """By the header of the group."""
     differences: tuple[DifferenceReport, ...] = ()
+    comparisons: dict[NodeId, ComparisonReport] = field(default_factory=dict)
+    """By the header of the group. A replica has none until it has compared all its databases since its start."""
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
     """The part of `disk_free_bytes` that the ballast keeps for this node, so that `df` shows it as used."""
@@ -549,6 +564,8 @@ class Report:
         """The report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
         names = ("storage_groups", "databases", "buckets", "unknown_databases")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
+        kept["differences"] = tuple(_named_if_seen(each, sees) for each in self.differences)
+        kept["comparisons"] = {header: _named_if_seen(each, sees) for header, each in self.comparisons.items()}
         # A message may name any series, also of a database that the user sees only in part.
         queries = tuple(query.without_paths() for query in self.continuous_queries)
         jobs = tuple(job.without_texts() for job in self.jobs)
@@ -570,6 +587,13 @@ class Report:
             return cast(Report, _parse_report(raw))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise MalformedInput(f"not the report of a node: {error!r}") from error
+
+
+_OfDatabase = TypeVar("_OfDatabase", DifferenceReport, ComparisonReport)
+
+
+def _named_if_seen(report: _OfDatabase, sees: Callable[[str], bool]) -> _OfDatabase:
+    return report if not report.database or sees(report.database) else dataclasses.replace(report, database="")
 
 
 def group_name(header: NodeId | GroupId | None) -> str:

@@ -44,6 +44,17 @@ def can_lead(raft: Raft, peer: NodeId, *, is_urgent: bool = False) -> bool:
     return raft.log.bytes_behind(progress.match_index) - excused_bytes <= CLOSE_BYTES
 
 
+def _would_hand_back(member: DataGroupMember, peer: NodeId, reason: Reason) -> bool:
+    """A member that may be outvoted gets the group only from a leader that cannot take writes."""
+    if member.room.is_full(peer):
+        return True
+    if reason in (Reason.CUT_OFF, Reason.FULL_DISK):
+        return False
+    disputes = member.store.history.disputes
+    # A leader that has just been told of a dispute does not know yet who differs.
+    return disputes.suspects(peer) or (disputes.awaits_comparison and reason is not Reason.OUTVOTED)
+
+
 def silent_members(raft: Raft, since_ms: int) -> frozenset[NodeId]:
     """The members that have not answered this leader after `since_ms`. A new leader knows of none."""
     return frozenset(peer for peer, seen in raft.progress.items() if seen.last_contact_ms <= since_ms)
@@ -89,7 +100,7 @@ class HeaderWatch:
 class LeadershipController:
     """Finds out when this node has a `Reason` to give a group away, and begins the hand-over.
 
-    - A node that is partly cut off, or whose disk is nearly full, hands over at once.
+    - A node that is partly cut off, or whose disk is nearly full, hands over at once. So does an outvoted replica.
     - A reluctant node waits until its tenure is some seconds old, so that it knows which disks are full.
     - Any other leader gives a data group back to its header, so that the load is spread again after a fail-over.
 
@@ -137,6 +148,8 @@ class LeadershipController:
         """Hand a data group over if another member should lead it. This node leads it, and its members are settled."""
         if member.room.should_hand_over(now_ms):
             self._hand_over(member, Reason.FULL_DISK, now_ms)
+        if member.store.history.disputes.is_outvoted:
+            self._hand_over(member, Reason.OUTVOTED, now_ms)
         header = self._headers.successor(member.group, member.raft, now_ms)
         if header is not None and not member.log_keeper.awaits_follower:
             self._hand_over(member, Reason.HEADER, now_ms, [header])
@@ -182,7 +195,7 @@ class LeadershipController:
             Candidate(self._fitness_of(peer, now_ms), self._reachability.reluctance_of(peer), peer)
             for peer in (heard if peers is None else peers)
             if can_lead(raft, peer, is_urgent=True)
-            and not (isinstance(member, DataGroupMember) and member.room.is_full(peer))
+            and not (isinstance(member, DataGroupMember) and _would_hand_back(member, peer, reason))
         ]
         successor = choose_successor(reason, candidates)
         if successor is None:

@@ -16,6 +16,7 @@ class Reason(Enum):
 
     CUT_OFF = "it is partly cut off"
     FULL_DISK = "the disk is nearly full"
+    OUTVOTED = "its replica is outvoted"
     SLOW_DISK = "the disk is slow"
     AVOIDS_LEADING = "avoid_leading is set"
     HEADER = "it is the header"
@@ -47,7 +48,7 @@ def choose_successor(reason: Reason, candidates: Iterable[Candidate]) -> NodeId 
 def _improves(reason: Reason, candidate: Candidate) -> bool:
     """Writes suffer under a leader in trouble, so a paused member is better than none. Other reasons can wait."""
     match reason:
-        case Reason.CUT_OFF | Reason.FULL_DISK:
+        case Reason.CUT_OFF | Reason.FULL_DISK | Reason.OUTVOTED:
             return candidate.fitness < Fitness.CUT_OFF
         case Reason.SLOW_DISK:
             return candidate.fitness < Fitness.CUT_OFF and candidate.reluctance < Reluctance.SLOW_DISK

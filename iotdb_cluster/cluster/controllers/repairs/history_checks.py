@@ -4,26 +4,23 @@ A copy computes a checksum that it needs and lacks. So nothing depends on this w
 the time until replicas that differ show in `status` (docs/internals/storage.md, "Periods and their checksums").
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from itertools import product
 
 import structlog
 
-from iotdb_cluster.cluster.datagroup.comparison import Comparison, Difference, compare_with
+from iotdb_cluster.cluster.controllers.repairs.comparison_rounds import ComparisonRounds, difference_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.errors import Busy, FileDamaged, RequestError
+from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
 from iotdb_cluster.system.background_time import Work
-from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.periods import overlapping
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.status.report import DifferenceReport
+from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
 
 log = structlog.get_logger()
 
@@ -49,11 +46,10 @@ class _Stopped(Exception):
 @dataclass(slots=True)
 class _Replica:
     compare_at_ms: int
+    rounds: ComparisonRounds
     databases: dict[str, SettledPeriods] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
     """The databases that the present round has yet to look at."""
-    differences: dict[tuple[NodeId, str], list[Difference]] = field(default_factory=dict)
-    """By peer and database. It is replaced as a whole, because other threads read it."""
 
 
 class HistoryChecks:
@@ -67,12 +63,12 @@ class HistoryChecks:
 
     def reports(self) -> tuple[DifferenceReport, ...]:
         """For any thread."""
-        return tuple(
-            _report(member, peer, database, differences)
-            for member, replica in self._replicas.items()
-            if not member.is_closed
-            for (peer, database), differences in sorted(replica.differences.items())
-        )
+        return tuple(report for member in self._groups for report in difference_reports(member))
+
+    def comparison_reports(self) -> dict[NodeId, ComparisonReport]:
+        """For any thread."""
+        reports = {NodeId(member.group): replica.rounds.report() for member, replica in self._replicas.items()}
+        return {header: report for header, report in reports.items() if report is not None}
 
     @property
     def is_reading(self) -> bool:
@@ -81,33 +77,39 @@ class HistoryChecks:
 
     async def step(self, is_stopping: Callable[[], bool]) -> None:
         clock = self._context.clock
+        self._note_replicas()
         if clock.now_ms() >= self._round_at_ms:
             self._round_at_ms = clock.now_ms() + ROUND_MS
             self._begin_round()
         self._read_if_allowed(is_stopping)
         for member, replica in self._replicas.items():
-            if clock.now_ms() >= replica.compare_at_ms and not member.is_closed and not is_stopping():
+            is_due = clock.now_ms() >= replica.compare_at_ms or member.store.history.disputes.awaits_comparison
+            if is_due and not member.is_closed and not is_stopping():
                 await self._compare(member, replica, is_stopping)
 
-    def _begin_round(self) -> None:
+    def _note_replicas(self) -> None:
+        """A replica that has become the only voter has one more round, which ends its disputes."""
         compare_at_ms = self._context.clock.now_ms() + FIRST_COMPARISON_MS
-        members = [each for each in self._groups if supports(each.cluster_format, Feature.PERIOD_CHECKSUMS)]
         self._replicas = {
-            member: self._replicas.get(member) or _Replica(compare_at_ms)
-            for member in members
-            if self._peers_of(member)
+            member: self._replicas.get(member) or _Replica(compare_at_ms, ComparisonRounds(member))
+            for member in self._members()
+            if member.raft.membership is not None
+            if self._peers_of(member) or member.store.history.disputes.by_database()
         }
+
+    def _members(self) -> list[DataGroupMember]:
+        return [member for member in self._groups if supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)]
+
+    def _begin_round(self) -> None:
         for member, replica in self._replicas.items():
             history = member.store.history
-            if history.disputes.by_database():
-                replica.compare_at_ms = min(replica.compare_at_ms, compare_at_ms)
             present = [database for path in member.store.databases() if (database := history.present(path))]
             known = replica.databases
             replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
             for database in present:
                 replica.databases[database.owner.path].begin_round(database.files)
             replica.unread = sorted(replica.databases)
-        for member in members:
+        for member in self._members():
             _save_checksums(member)
 
     def _peers_of(self, member: DataGroupMember) -> list[NodeId]:
@@ -162,49 +164,12 @@ class HistoryChecks:
         return True
 
     async def _compare(self, member: DataGroupMember, replica: _Replica, is_stopping: Callable[[], bool]) -> None:
-        """A difference stays in the reports until a comparison with the same member finds its times equal."""
-        identifiers, databases = self._peers_of(member), member.store.databases()
-        known = replica.differences
-        found = {key: earlier for key, earlier in known.items() if key[0] in identifiers and key[1] in databases}
-        disputes = member.store.history.disputes.by_database()
-        comparisons: dict[tuple[NodeId, str], Comparison] = {}
-        unreachable: set[NodeId] = set()
-        is_complete = True
-        for identifier, database in product(identifiers, databases):
-            peer = self._context.address_book.find(identifier)
-            if peer is None or identifier in unreachable or is_stopping():
-                continue
-            try:
-                comparison = await compare_with(peer, member, database, known.get((identifier, database), ()))
-            except RequestError as error:
-                # `status` shows a member that is off or behind.
-                log.debug("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
-                is_complete = False
-                if not isinstance(error, Busy):
-                    unreachable.add(identifier)
-                continue
-            found.pop((identifier, database), None)
-            comparisons[identifier, database] = comparison
-            if comparison.differences:
-                found[identifier, database] = comparison.differences
-        replica.differences = found
-        pause_ms = COMPARE_AGAIN_MS if is_complete and not found else FIRST_COMPARISON_MS
+        disputes = member.store.history.disputes
+        requests = disputes.comparison_requests
+        is_complete = await replica.rounds.run(self._peers_of(member), COMPARE_AGAIN_MS, is_stopping)
+        disputes.served_requests = requests
+        pause_ms = COMPARE_AGAIN_MS if is_complete and not disputes.by_database() else FIRST_COMPARISON_MS
         replica.compare_at_ms = self._context.clock.now_ms() + pause_ms
-        for database, spans in disputes.items():
-            are_equal = all(_shows_equal(comparisons.get((peer, database)), spans) for peer in identifiers)
-            if (are_equal or database not in databases) and not member.is_closed:
-                member.store.history.disputes.end(database, spans)
-
-
-def _shows_equal(comparison: Comparison | None, spans: Sequence[Span]) -> bool:
-    return comparison is not None and not comparison.differences and not overlapping(spans, comparison.skipped)
-
-
-def _report(member: DataGroupMember, peer: NodeId, database: str, differences: list[Difference]) -> DifferenceReport:
-    own_points = sum(each.own.points for each in differences)
-    peer_points = sum(each.other.points for each in differences)
-    first, last = differences[0].first, differences[-1].last
-    return DifferenceReport(NodeId(member.group), peer, database, first, last, own_points, peer_points)
 
 
 def _save_checksums(member: DataGroupMember) -> None:

@@ -24,9 +24,9 @@ WILLING, AVOIDS_LEADING, SLOW_DISK, BAD_LINK = Reluctance
     ("fitness", "reluctance", "reasons"),
     [
         (STEADY, WILLING, set(Reason)),
-        (PAUSED, WILLING, {Reason.CUT_OFF, Reason.FULL_DISK, Reason.SLOW_DISK}),
-        (STEADY, AVOIDS_LEADING, {Reason.CUT_OFF, Reason.FULL_DISK, Reason.SLOW_DISK}),
-        (PAUSED, SLOW_DISK, {Reason.CUT_OFF, Reason.FULL_DISK}),
+        (PAUSED, WILLING, {Reason.CUT_OFF, Reason.FULL_DISK, Reason.OUTVOTED, Reason.SLOW_DISK}),
+        (STEADY, AVOIDS_LEADING, {Reason.CUT_OFF, Reason.FULL_DISK, Reason.OUTVOTED, Reason.SLOW_DISK}),
+        (PAUSED, SLOW_DISK, {Reason.CUT_OFF, Reason.FULL_DISK, Reason.OUTVOTED}),
         (CUT_OFF, WILLING, set()),
     ],
 )
@@ -48,6 +48,7 @@ class Member(DataGroupMember):
         self.step = lambda event: rig.group.step(LEADER, event)
         self.room = SimpleNamespace(is_full=rig.full.__contains__, should_hand_over=lambda now_ms: LEADER in rig.full)
         self.log_keeper = SimpleNamespace(awaits_follower=False)
+        self.store = SimpleNamespace(history=SimpleNamespace(disputes=rig.disputes))
 
 
 class Rig:
@@ -58,6 +59,8 @@ class Rig:
         self.group.elect(LEADER)
         self.full = set()
         self.paused = set()
+        self.suspects = set()
+        self.disputes = SimpleNamespace(is_outvoted=False, awaits_comparison=False, suspects=self.suspects.__contains__)
         self.member = Member(self)
         self.probes = SimpleNamespace(
             pause=LeadingPause(),
@@ -123,6 +126,24 @@ def test_a_leader_with_a_full_disk_hands_over_at_once_to_a_member_with_room():
     rig.paused.add(THIRD)
     rig.full.update((LEADER, HEADER))
     assert THIRD == rig.leader_after(250)
+
+
+def test_an_outvoted_leader_hands_over_at_once_to_a_member_that_differs_nowhere_else():
+    rig = Rig()
+    rig.disputes.is_outvoted = True
+    rig.suspects.add(HEADER)
+    assert THIRD == rig.leader_after(250)
+
+
+def test_a_header_that_may_be_outvoted_gets_its_group_only_from_a_leader_that_cannot_write():
+    rig = Rig()
+    rig.disputes.awaits_comparison = True
+    assert LEADER == rig.leader_after(10_000)
+    rig.disputes.awaits_comparison = False
+    rig.suspects.add(HEADER)
+    assert LEADER == rig.leader_after(10_000)
+    rig.full.update((LEADER, THIRD))
+    assert HEADER == rig.leader_after(250)
 
 
 def test_a_reluctant_leader_first_waits_for_reports_of_full_disks():

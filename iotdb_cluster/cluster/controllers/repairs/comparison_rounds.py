@@ -1,0 +1,151 @@
+"""Compares one replica with all other voters, and saves what follows from that."""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import product
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_with
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
+from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.disputes import Comparison, Verdict
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
+
+log = structlog.get_logger()
+
+
+class _Reach(NamedTuple):
+    """When a comparison has begun, and from which time on it has not found a database equal."""
+
+    at_ms: int
+    unconfirmed_from: int | None = None
+    database: str = ""
+
+
+class ComparisonRounds:
+    """A difference stays in the verdict until a comparison with the same member finds its times equal."""
+
+    def __init__(self, member: DataGroupMember) -> None:
+        self._member = member
+        self._disputes = member.store.history.disputes
+        self._reaches: dict[tuple[NodeId, str], _Reach] = {}
+        """By peer and database."""
+        self._least_reach: _Reach | None = None
+        """That of all peers and databases together, after the last round in which none was missing."""
+
+    def report(self) -> ComparisonReport | None:
+        """For any thread."""
+        reach = self._least_reach
+        if reach is None:
+            return None
+        age_s = (self._member.context.clock.now_ms() - reach.at_ms) // 1_000
+        return ComparisonReport(age_s, reach.unconfirmed_from, reach.database)
+
+    async def run(self, peers: Sequence[NodeId], fresh_ms: int, is_stopping: Callable[[], bool]) -> bool:
+        """False if a comparison has failed. One that is younger than `fresh_ms` is repeated only for a dispute."""
+        member = self._member
+        begun_ms = member.context.clock.now_ms()
+        databases = member.store.databases()
+        disputed = self._disputes.by_database()
+        reaches = {key: self._reaches[key] for key in product(peers, databases) if key in self._reaches}
+        fresh = {key for key, reach in reaches.items() if begun_ms - reach.at_ms < fresh_ms}
+        unreachable: set[NodeId] = set()
+        is_complete = True
+        for database in sorted(databases, key=lambda database: database not in disputed):
+            due = [peer for peer in peers if database in disputed or (peer, database) not in fresh]
+            comparisons = await self._compare(database, due, unreachable, is_stopping)
+            if member.is_closed:
+                return False
+            self._judge(database, comparisons, peers)
+            is_complete &= len(comparisons) == len(due)
+            for peer, comparison in comparisons.items():
+                reaches[peer, database] = _Reach(begun_ms, comparison.unconfirmed_from, database)
+            if database in disputed and all(_ends(comparisons.get(peer), disputed[database]) for peer in peers):
+                self._disputes.end(database, disputed[database])
+        for database in sorted(disputed.keys() - set(databases)):
+            self._disputes.end(database, disputed[database])
+        self._reaches = reaches
+        if is_complete:
+            self._least_reach = _least_of(list(reaches.values()), begun_ms)
+        return is_complete
+
+    async def _compare(
+        self, database: str, peers: Sequence[NodeId], unreachable: set[NodeId], is_stopping: Callable[[], bool]
+    ) -> dict[NodeId, Comparison]:
+        """The comparisons that succeed. A peer that does not respond is added to `unreachable`."""
+        member = self._member
+        earlier = self._disputes.verdict_on(database).differences
+        comparisons: dict[NodeId, Comparison] = {}
+        for identifier in peers:
+            peer = member.context.address_book.find(identifier)
+            if peer is None or identifier in unreachable or is_stopping():
+                continue
+            try:
+                comparisons[identifier] = await compare_with(peer, member, database, earlier.get(identifier, ()))
+            except RequestError as error:
+                log.info("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
+                if not isinstance(error, Busy):
+                    unreachable.add(identifier)
+        return comparisons
+
+    def _judge(self, database: str, comparisons: dict[NodeId, Comparison], peers: Sequence[NodeId]) -> None:
+        before = self._disputes.verdict_on(database)
+        verdict = before.after(comparisons, peers)
+        if not supports(self._member.cluster_format, Feature.DISPUTE_VERDICTS):
+            self._disputes.record(database, Verdict(verdict.differences), is_durable=False)
+            return
+        known = overlapping(verdict.outvoted, before.outvoted)
+        if new := [span for span in verdict.outvoted if span not in known]:
+            times = [(span.first, span.last) for span in new[:LOGGED_RANGES]]
+            log.error("replica_outvoted", group=self._member.group, database=database, times=times)
+            self._keep_aside(database, new)
+        self._disputes.record(database, verdict, is_durable=True)
+
+    def _keep_aside(self, database: str, spans: Sequence[Span]) -> None:
+        """Nobody copies these files from now on, but they may be right. A change of the nodes would drop them."""
+        member, history = self._member, self._member.store.history
+
+        def check_room() -> None:
+            if not member.room.copy_room_bytes():
+                raise DiskNearlyFull("the file system has no hard links, and no room for a copy")
+
+        with history.pinned(database) as present:
+            for span in spans:
+                for file in () if present is None else present.files.between(span.first, span.last):
+                    path = f"{history.directory}/{file.directory_path}"
+                    try:
+                        keep_aside(member.context.disk, path, check_room)
+                    except (DiskNearlyFull, FileDamaged, FileNotFoundError) as error:
+                        log.error("outvoted_file_not_kept", path=path, reason=str(error))
+
+
+def _ends(comparison: Comparison | None, disputed: Sequence[Span]) -> bool:
+    return comparison is not None and not comparison.differences and comparison.shows_equal(disputed)
+
+
+def _least_of(reaches: Sequence[_Reach], now_ms: int) -> _Reach:
+    at_ms = min((reach.at_ms for reach in reaches), default=now_ms)
+    limits = [(reach.unconfirmed_from, reach.database) for reach in reaches if reach.unconfirmed_from is not None]
+    return _Reach(at_ms, *min(limits)) if limits else _Reach(at_ms)
+
+
+def difference_reports(member: DataGroupMember) -> Iterator[DifferenceReport]:
+    """For any thread."""
+    for database, verdict in sorted(member.store.history.disputes.verdicts.items()):
+        for peer, differences in sorted(verdict.differences.items()):
+            yield DifferenceReport(
+                NodeId(member.group),
+                peer,
+                database,
+                differences[0].first,
+                differences[-1].last,
+                own_points=sum(each.own.points for each in differences),
+                peer_points=sum(each.other.points for each in differences),
+                is_outvoted=bool(overlapping(differences, verdict.outvoted)),
+            )
