@@ -8,7 +8,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import structlog
 
@@ -56,6 +56,8 @@ REFUSED_PAUSE_MAX_TIMEOUTS = 10
 
 OFFER_NUMBER_MAX = 1 << 62
 
+T = TypeVar("T")
+
 
 class Member(Protocol):
     """What all parts of a `DataGroupMember` may use of it. Some parts extend this."""
@@ -77,6 +79,9 @@ class Member(Protocol):
 
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """For a call by which this leader sends entries or a snapshot."""
+
+    def may_copy_in_steps(self, offered: EntryId) -> bool:
+        """True if this replica may become incomplete for a snapshot. In a turn."""
 
     def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
         """Replace the content of the store by a snapshot whose files are staged."""
@@ -247,6 +252,9 @@ class SnapshotSender:
 
     def offer(self, member: Member, snapshot: StoreSnapshot, history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for the files of a snapshot, until they have not been read for a while."""
+        if snapshot.manifest.awaited is not None:
+            member.store.release(snapshot)
+            raise FileDamaged("this replica is incomplete until its own copy has ended: ask another member")
         paths = [file.path for file in snapshot.files]
         return self._offered.offer(paths, lambda: member.store.release(snapshot), history, self._number_for(history))
 
@@ -287,7 +295,7 @@ class SnapshotReceiver:
     def note_copy(self, group: GroupId, report: SnapshotReport) -> None:
         """The progress of a snapshot or a repair. For any thread."""
         if report.lacks_room and group not in self._waiting_for_room:
-            needed_mb = -(-(report.total_bytes - report.copied_bytes) // MIB)
+            needed_mb = -(-report.needed_bytes // MIB)
             log.warning("snapshot_waits_for_room", group=group, reason=f"a copy needs {needed_mb} MB more: make room")
             self._waiting_for_room.add(group)
         last = self._copies.get(group)
@@ -349,13 +357,33 @@ class SnapshotReceiver:
 
     async def _copy_and_install(self, member: Member, offer: RemoteHistory) -> None:
         context, store = self._context, member.store
+        offered = offer.manifest.covered
+        if store.awaited is not None and offered.index < store.awaited.index:
+            raise Busy(f"this replica has a part of entry {store.awaited.index}, and the snapshot ends before that")
         directory = f"{store.history.directory}/{STAGED_DIRECTORY}"
         report = partial(self.note_copy, member.group)
         granted_bytes = member.room.bytes_for_smaller_snapshot
         helpers = other_members(context, member.group, offer)
         copy = StoreCopy(context, member.group, store, offer, directory, report, granted_bytes, helpers=helpers)
-        async with copy.staged() as result:
-            installed: Pending[None] = Pending()
-            context.runtime.call_soon(lambda: member.begin_install(result.manifest, result.staged, installed))
-            deadline = Deadline.after(context.clock, context.settings.snapshot_timeout_ms)
-            await installed.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))
+
+        async def may_take_step() -> bool:
+            # The meta log of a node that returns may lag, but the offer proves a format, too.
+            if not supports(max(member.cluster_format, offer.manifest.format), Feature.COPIES_IN_STEPS):
+                return False
+            return await self._in_time(context.runtime.run_in_turn(partial(member.may_copy_in_steps, offered)))
+
+        while True:
+            async with copy.staged(may_take_step) as result:
+                installed: Pending[None] = Pending()
+                context.runtime.call_soon(partial(member.begin_install, result.manifest, result.staged, installed))
+                await self._in_time(installed)
+            if store.awaited is None or result.manifest.awaited is None:
+                return
+            # The next step needs the room of the replaced files. Their removal is ahead of this task in the queue.
+            removed: Pending[None] = Pending()
+            context.submit(partial(removed.resolve, None))
+            await self._in_time(removed)
+
+    async def _in_time(self, pending: Pending[T]) -> T:
+        deadline = Deadline.after(self._context.clock, self._context.settings.snapshot_timeout_ms)
+        return await pending.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))

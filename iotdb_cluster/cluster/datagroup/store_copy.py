@@ -1,10 +1,10 @@
 """Brings the content of another replica beside the own store, for a snapshot or a repair.
 
 Only what differs is fetched (docs/internals/storage.md, "Copies"). The store itself does not change here: the caller
-installs the result, which switches everything at once.
+installs the result, which switches everything at once. Without room for that, the result may be one step of the way.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
+from iotdb_cluster.cluster.transfer.copy_steps import CopySteps
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
@@ -76,6 +77,8 @@ class StoreCopy:
         self._report = report
         self._granted_bytes = granted_bytes
         self._progress = SnapshotReport(0)
+        self._installed_bytes = 0
+        """What the earlier steps of this attempt have fetched."""
         self._checksums = {
             database.path: store.history.checksums_of(database.path, database.widened)
             for database in offer.manifest.databases
@@ -83,24 +86,25 @@ class StoreCopy:
         """They use the schema of the offer, because that is how the kept files will be read."""
 
     @asynccontextmanager
-    async def staged(self) -> AsyncIterator[StagedCopy]:
-        """Fetch what differs. The body installs the result, and the store keeps its files until then."""
+    async def staged(self, may_take_step: Callable[[], Awaitable[bool]] | None = None) -> AsyncIterator[StagedCopy]:
+        """Fetch what differs. The body installs the result, and the store keeps its files until then.
+
+        If that does not fit, and `may_take_step` agrees, the result may be an incomplete store. Then call this again.
+        """
         with self._store.history.copying():
             await self._wait_for_job()
             own = self._store.snapshot(with_series=False)
             in_staging: list[DataFile] = []
             try:
-                self._note(SnapshotReport(0))
-                limit = CopyLimit(self._context.clock, self._offer.log_bytes)
-                holdings = self._holdings(own.manifest)
-                sources = self._range_sources(own.manifest)
-                plan = await plan_copy(self._offer, holdings, between_ranges=limit.check_time, range_sources=sources)
-                limit.check_size(self._staging.missing_bytes(plan.fetched))
-                own_paths = {file.directory_path for file in own.manifest.files}
-                files = [file for file in plan.manifest.files if file.directory_path not in own_paths]
+                self._note(self._progress)
+                plan = await self._plan(own.manifest, self._holdings(own.manifest))
+                if may_take_step is not None and not self._fits(plan, own.manifest) and await may_take_step():
+                    plan = await self._first_step(plan, own.manifest) or plan
+                files = _new_files(plan, own.manifest)
                 await self._fetch(plan, files, own.manifest)
                 in_staging = files
                 yield StagedCopy(plan.manifest, {file.directory_path: self._staging.path_of(file) for file in files})
+                self._installed_bytes += _size_of(plan.fetched)
             except RequestError as error:
                 if isinstance(error, MalformedInput):
                     self._staging.discard_damaged(in_staging)
@@ -110,6 +114,33 @@ class StoreCopy:
                 self._store.release(own)
                 if self._offer.has_checksums:
                     self._store.history.cache.save(self._spare_bytes())
+
+    async def _plan(self, own: Manifest, holdings: Mapping[str, Sequence[Holding]]) -> CopyPlan:
+        # An incomplete replica takes no entries, so the log is no other way for it.
+        limit = CopyLimit(self._context.clock, self._offer.log_bytes if own.awaited is None else 0)
+        sources = self._range_sources(own)
+        plan = await plan_copy(self._offer, holdings, between_ranges=limit.check_time, range_sources=sources)
+        limit.check_size(self._staging.missing_bytes(plan.fetched))
+        self._note_plan(plan)
+        return plan
+
+    def _note_plan(self, plan: CopyPlan) -> None:
+        total_bytes = self._installed_bytes + _size_of(plan.fetched)
+        copied_bytes = total_bytes - self._staging.missing_bytes(plan.fetched)
+        self._note(SnapshotReport(total_bytes, copied_bytes, compared_bytes=self._progress.compared_bytes))
+
+    def _fits(self, plan: CopyPlan, own: Manifest) -> bool:
+        """True if all that differs fits beside the old files, once the files of outdated plans are removed."""
+        self._staging.remove_all_but(_new_files(plan, own))
+        return self._staging.missing_bytes(plan.fetched) <= self._usable_bytes(frees_space=_frees_space(plan, own))
+
+    async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
+        """The part of a plan that makes room for the rest. None if the copy must wait."""
+        step = self._steps_of(plan, own).without_deleted_files()
+        return None if step is None else replace(plan, manifest=step)
+
+    def _steps_of(self, plan: CopyPlan, own: Manifest) -> CopySteps:
+        return CopySteps(own, plan.manifest, set(self._disputed_files(own, plan.manifest)))
 
     async def _wait_for_job(self) -> None:
         clock = self._context.clock
@@ -162,11 +193,7 @@ class StoreCopy:
         """Make the files durable and verified that the store lacks."""
         fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
-        total_bytes = sum(file.size for file in fetched)
-        missing_bytes = self._staging.missing_bytes(fetched)
-        self._note(replace(self._progress, total_bytes=total_bytes, copied_bytes=total_bytes - missing_bytes))
-        frees_space = sum(file.size for file in plan.manifest.files) < sum(file.size for file in own.files)
-        space_limit = self._space_limit(missing_bytes, frees_space=frees_space)
+        space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=_frees_space(plan, own))
         for path, periods in plan.periods.items():
             for period, checksum in periods:
                 if checksum is not None:
@@ -197,10 +224,14 @@ class StoreCopy:
     def _spare_bytes(self) -> int:
         return self._context.disk.free_bytes() - copy_floor_bytes(self._context)
 
+    def _usable_bytes(self, *, frees_space: bool) -> int:
+        """After deletions, a copy is the way out of a full disk."""
+        return max(self._spare_bytes(), self._granted_bytes() if frees_space else 0)
+
     def _space_limit(self, needed_bytes: int, *, frees_space: bool) -> SpaceLimit:
-        """Raise `DiskNearlyFull` unless so many bytes fit. After deletions, a copy is the way out of a full disk."""
+        """Raise `DiskNearlyFull` unless so many bytes fit."""
         disk = self._context.disk
-        usable_bytes = max(self._spare_bytes(), self._granted_bytes() if frees_space else 0)
+        usable_bytes = self._usable_bytes(frees_space=frees_space)
         if needed_bytes > usable_bytes:
             raise DiskNearlyFull(
                 f"a copy needs {-(-needed_bytes // MIB)} MB more, "
@@ -229,6 +260,19 @@ class StoreCopy:
     def _note(self, progress: SnapshotReport) -> None:
         self._progress = progress
         self._report(progress)
+
+
+def _size_of(files: Iterable[DataFile]) -> int:
+    return sum(file.size for file in files)
+
+
+def _frees_space(plan: CopyPlan, own: Manifest) -> bool:
+    return _size_of(plan.manifest.files) < _size_of(own.files)
+
+
+def _new_files(plan: CopyPlan, own: Manifest) -> list[DataFile]:
+    own_paths = {file.directory_path for file in own.files}
+    return [file for file in plan.manifest.files if file.directory_path not in own_paths]
 
 
 def _node_of(plan: CopyPlan, file: DataFile) -> Node:

@@ -16,6 +16,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs.file_checks import check_replacements, checked_blocks
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
+from iotdb_cluster.cluster.controllers.repairs.incomplete_replicas import IncompleteReplicas
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
@@ -112,6 +113,7 @@ class RepairController:
         self._maker = maker
         self._start_files = start_files
         self.history = HistoryChecks(context, groups)
+        self._incomplete = IncompleteReplicas(context, groups, maker.hooks.receiver)
         self._damaged: dict[GroupId, DamagedGroup] = {}
         self._repairs: Counter[GroupId] = Counter()
         """How often each group was repaired since the start."""
@@ -152,6 +154,7 @@ class RepairController:
                 await self._start_files.check(lambda: end.done)
                 start_files_at_ms = clock.now_ms()
             await self._start_files.rewrite()
+            await self._incomplete.complete()
             self._look_for_damage(end)
             with suppress(_Stopped):
                 await self._repair_all(end)
@@ -197,6 +200,8 @@ class RepairController:
             damaged = self._damaged[group]
             if clock.now_ms() < damaged.retry_at_ms:
                 continue
+            if (member := self._groups.get(group)) is not None and member.store.awaited is not None:
+                continue  # Its snapshot replaces the damaged files, and needs all the room.
             if await self._repair_from_any(group, damaged, end):
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
             else:
@@ -337,6 +342,8 @@ class RepairController:
         recovered, member = self._log(group), self._groups.get(group)
         if member is None:
             return True
+        if member.store.awaited is not None:
+            raise NotClosed("a snapshot is replacing its files in steps")
         if _needed_index(recovered) > covered:
             raise NotClosed("its log no longer has the entries behind the pulled files")
         if member.raft.is_leader:
