@@ -23,8 +23,8 @@ from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
-from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
+from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, native
+from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
@@ -32,7 +32,7 @@ from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
 from iotdb_cluster.types.ttl_rules import expired_for
-from iotdb_cluster.types.widening import may_round, widening_advice
+from iotdb_cluster.types.widening import widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
 """In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
@@ -274,14 +274,15 @@ def _converted(values: Values, saved_type: DataType, live_type: DataType) -> tup
     """Numbers in another type, and which of them it holds exactly. A restore must never round."""
     if saved_type is live_type:
         return values, True
-    if may_round(saved_type, live_type):
-        return native(values, live_type), ~are_rounded(Column(values))
     with np.errstate(invalid="ignore", over="ignore"):
         converted = values.astype(NATIVE[live_type])
-        is_exact = fitting(values, live_type) & fitting(converted, saved_type)
-        is_exact &= converted.astype(values.dtype) == values
+        # A comparison of INT64 with a float rounds the integer, so the way back must agree, too.
+        is_exact = (converted == values) & (converted.astype(values.dtype) == values)
     if saved_type in DECIMALS and live_type in DECIMALS:
         is_exact |= np.isnan(values)
+    else:
+        # ARM converts the float 2^63 and the greatest INT64 into each other.
+        is_exact &= converted < 2.0**63
     return converted, is_exact
 
 
