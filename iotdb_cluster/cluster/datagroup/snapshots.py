@@ -24,6 +24,7 @@ from iotdb_cluster.cluster.transfer.range_sources import Helper
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import (
     Busy,
+    DiskNearlyFull,
     FileDamaged,
     OutcomeUnknown,
     RequestError,
@@ -350,10 +351,19 @@ class SnapshotReceiver:
             if member.is_closed:
                 raise UnknownGroup("this node left the group")
             await self._copy_and_install(member, offer)
+        except DiskNearlyFull:
+            self._give_way(member)
+            raise
         finally:
             self._busy.discard(member.group)
             if last_index <= member.raft.commit_index:
                 self.discard_pulled(member)  # the missing entries may have come by the log meanwhile
+
+    def _give_way(self, member: Member) -> None:
+        """Two copies that lack room may each have staged files in the room that the other one needs."""
+        if any(copy.lacks_room for header, copy in self.reports().items() if header != NodeId(member.group)):
+            for name in member.store.staged():
+                member.store.discard_staged(name)
 
     async def _copy_and_install(self, member: Member, offer: RemoteHistory) -> None:
         context, store = self._context, member.store

@@ -136,11 +136,31 @@ class StoreCopy:
 
     async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
         """The part of a plan that makes room for the rest. None if the copy must wait."""
-        step = self._steps_of(plan, own).without_deleted_files()
-        return None if step is None else replace(plan, manifest=step)
+        step = self._step_of(plan, own)
+        if step is not None or not plan.manifest.deletions:
+            return step
+        # The plan keeps files with deleted points. The source may have smaller ones for the same times.
+        waiting = self._progress
+        holdings = {path: list(map(_only_undeleted, each)) for path, each in self._holdings(own).items()}
+        step = self._step_of(await self._plan(own, holdings), own)
+        if step is None:
+            self._note(waiting)
+        return step
 
-    def _steps_of(self, plan: CopyPlan, own: Manifest) -> CopySteps:
-        return CopySteps(own, plan.manifest, set(self._disputed_files(own, plan.manifest)))
+    def _step_of(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
+        """No range is replaced unless all can be."""
+        steps = CopySteps(own, plan.manifest, set(self._disputed_files(own, plan.manifest)))
+        if (step := steps.without_deleted_files()) is not None:
+            return replace(plan, manifest=step)
+        # A step uses the staged files of its own ranges, and removes the others.
+        files = _new_files(plan, own)
+        staged_bytes = _size_of(files) - self._staging.missing_bytes(files)
+        needed_bytes = steps.needed_bytes - staged_bytes
+        if needed_bytes > self._usable_bytes(frees_space=_frees_space(plan, own)):
+            self._note(replace(self._progress, freed_bytes=max(0, self._progress.needed_bytes - needed_bytes)))
+            return None
+        # The other half of the room is left to the other groups of this node.
+        return replace(plan, manifest=steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2))
 
     async def _wait_for_job(self) -> None:
         clock = self._context.clock
@@ -260,6 +280,11 @@ class StoreCopy:
     def _note(self, progress: SnapshotReport) -> None:
         self._progress = progress
         self._report(progress)
+
+
+def _only_undeleted(holding: Holding) -> Holding:
+    """A holding of which a plan keeps only the periods that no deletion affects."""
+    return replace(holding, checksum_of=lambda period: None if period.deletions else holding.checksum_of(period))
 
 
 def _size_of(files: Iterable[DataFile]) -> int:

@@ -4,9 +4,10 @@ A step is a manifest with the new files of some time ranges, and with the old fi
 incomplete. `tests/models/stepwise_copy.py` searches the rules for a replica with that mark.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate
 
 from iotdb_cluster.storage.timeseries.history.joining import ChosenPeriod, joined
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
@@ -25,6 +26,11 @@ class _Range:
     fetched_bytes: int
     freed_bytes: int
 
+    @property
+    def rank(self) -> tuple[int, int]:
+        """The order that needs the least room. Ranges that shrink come first, and those without old files last."""
+        return (0, self.fetched_bytes) if self.fetched_bytes < self.freed_bytes else (1, -self.freed_bytes)
+
 
 class CopySteps:
     """The way from the content `own` to `target`, the manifest of a `CopyPlan`.
@@ -40,6 +46,24 @@ class CopySteps:
         kept = {file.directory_path for file in target.files}
         self._freed = {file for file in own.files if file.directory_path not in kept and file not in kept_aside}
         self._ranges = {database.path: list(self._ranges_of(database)) for database in target.databases}
+        differing = [each for ranges in self._ranges.values() for each in ranges if each.fetched_bytes]
+        self._in_order = sorted(differing, key=lambda each: each.rank)
+
+    @property
+    def needed_bytes(self) -> int:
+        """The least room with which all ranges can be replaced, one after the other."""
+        needed_bytes = 0
+        grown_bytes = 0
+        for each in self._in_order:
+            needed_bytes = max(needed_bytes, grown_bytes + each.fetched_bytes)
+            grown_bytes += each.fetched_bytes - each.freed_bytes
+        return needed_bytes
+
+    def with_next_ranges(self, most_bytes: int) -> Manifest:
+        """The step that replaces the next range, and further ones while it fetches at most so many bytes."""
+        sizes = list(accumulate(each.fetched_bytes for each in self._in_order))
+        count = max(1, bisect_right(sizes, most_bytes))
+        return self._step(set(self._in_order[:count]))
 
     def without_deleted_files(self) -> Manifest | None:
         """The step that fetches nothing. None if it would free nothing.
