@@ -63,7 +63,13 @@ class Verdict:
             for span in self.outvoted
             if 1 + sum(each.shows_equal([span]) for each in comparisons.values()) < majority
         ]
-        return Verdict(differences, joined([*remaining, *_outvoted_times(differences, majority)]))
+        lost = [span for span, sides in _other_sides(differences) if max(sides.values()) >= majority]
+        return Verdict(differences, joined([*remaining, *lost]))
+
+    def minority_times(self, peer_count: int) -> tuple[Span, ...]:
+        """The times at which this replica is outvoted, or equal to no other one."""
+        alone = [span for span, sides in _other_sides(self.differences) if sides.total() >= peer_count]
+        return joined([*self.outvoted, *alone])
 
     @property
     def suspects(self) -> set[NodeId]:
@@ -75,13 +81,15 @@ class Verdict:
         }
 
 
-def _outvoted_times(differences: Mapping[NodeId, Sequence[Difference]], majority: int) -> Iterator[Span]:
-    """Peers that differ from this replica by the same points are equal to each other."""
+def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[Span, Counter[Checksum]]]:
+    """Each time range that differs, and how many peers are on each other side.
+
+    Peers that differ from this replica by the same points are equal to each other.
+    """
     with_peers = [(difference, peer) for peer, own in differences.items() for difference in own]
     with_peers.sort(key=lambda pair: pair[0].first)
     for first, last, members in overlapping_sets(with_peers, lambda pair: (pair[0].first, pair[0].last)):
         excesses: dict[NodeId, Checksum] = {}
         for difference, peer in members:
             excesses[peer] = excesses.get(peer, Checksum()) + difference.excess
-        if max(Counter(excesses.values()).values()) >= majority:
-            yield Span(first, last)
+        yield Span(first, last), Counter(excesses.values())

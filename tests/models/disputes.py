@@ -75,8 +75,8 @@ VOTE_RULES = {
     "saves_verdict": "the differences and the mark outlast a restart",
     "ends_in_majority": "the mark ends only when the replica is found equal to a majority",
     "waits_for_person": "an outvoted replica does not repair itself",
-    "keeps_own_side": "a copy keeps a range that differs only by what its receiver has found",
-    "tells_receiver": "it also keeps a range that differs only by what its source has found",
+    "keeps_own_side": "a snapshot leaves a range as it is if its receiver knows of a dispute there",
+    "tells_receiver": "it does the same if only its source knows of that dispute",
     "chosen_side_serves": "the replica that a person has chosen is a source, even if it is outvoted",
 }
 
@@ -166,16 +166,15 @@ class VoteModel:
 
     def _copies(self, group, own, peer):
         receiver, source = group.replicas[own], group.replicas[peer]
-        excess = receiver.checksum - source.checksum
-        if not excess:
+        if receiver.checksum == source.checksum:
             return
         copied = group.changed(own, checksum=source.checksum)
         if group.chosen == peer and (self._serves(source) or "chosen_side_serves" in self.rules):
             yield f"take {peer} at {own}", copied, None
         if not self._serves(source):
             return
-        receiver_knows = excess in dict(receiver.excesses).values()
-        source_knows = -excess in dict(source.excesses).values()
+        receiver_knows = bool(receiver.excesses)
+        source_knows = bool(source.excesses)
         fault = "a known difference is replaced without a person" if receiver_knows or source_knows else None
         if receiver.is_marked and "waits_for_person" not in self.rules:
             yield f"repair {own} from {peer}", copied, fault

@@ -104,6 +104,15 @@ def test_an_outvoted_replica_keeps_its_files_aside_at_once(voters, outvoted):
     assert [2, 0, 0] == [sum(path.startswith("damaged/") for path in voter.bench.disk.files()) for voter in voters]
 
 
+def test_both_of_two_replicas_keep_their_files_aside_and_stay_sources(voters):
+    voters[0].flush(day(1, value=2))
+    for voter in voters[:2]:
+        voter.set_voters(0, 1)
+        voter.compare()
+        assert [] == voter.withheld()
+        assert any(path.startswith("damaged/") for path in voter.bench.disk.files())
+
+
 def test_equal_replicas_outvote_another_one_although_their_files_have_other_borders(voters):
     voters[0].flush(day(1, value=2))
     voters[1].flush(day(0), day(1))

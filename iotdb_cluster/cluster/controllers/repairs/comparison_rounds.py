@@ -100,15 +100,15 @@ class ComparisonRounds:
         if not supports(self._member.cluster_format, Feature.DISPUTE_VERDICTS):
             self._disputes.record(database, Verdict(verdict.differences), is_durable=False)
             return
-        known = overlapping(verdict.outvoted, before.outvoted)
-        if new := [span for span in verdict.outvoted if span not in known]:
+        if new := _new_in(verdict.outvoted, before.outvoted):
             times = [(span.first, span.last) for span in new[:LOGGED_RANGES]]
             log.error("replica_outvoted", group=self._member.group, database=database, times=times)
+        if new := _new_in(verdict.minority_times(len(peers)), before.minority_times(len(peers))):
             self._keep_aside(database, new)
         self._disputes.record(database, verdict, is_durable=True)
 
     def _keep_aside(self, database: str, spans: Sequence[Span]) -> None:
-        """Nobody copies these files from now on, but they may be right. A change of the nodes would drop them."""
+        """These files may have the only right points. A change of the nodes would drop them."""
         member, history = self._member, self._member.store.history
 
         def check_room() -> None:
@@ -122,7 +122,13 @@ class ComparisonRounds:
                     try:
                         keep_aside(member.context.disk, path, check_room)
                     except (DiskNearlyFull, FileDamaged, FileNotFoundError) as error:
-                        log.error("outvoted_file_not_kept", path=path, reason=str(error))
+                        log.error("disputed_file_not_kept", path=path, reason=str(error))
+
+
+def _new_in(spans: Sequence[Span], earlier: Sequence[Span]) -> list[Span]:
+    """A span that has only grown is not new. That happens at each comparison while its partition is being written."""
+    known = overlapping(spans, earlier)
+    return [span for span in spans if span not in known]
 
 
 def _ends(comparison: Comparison | None, disputed: Sequence[Span]) -> bool:
