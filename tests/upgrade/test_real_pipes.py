@@ -86,3 +86,5 @@ def test_the_senders_of_both_releases_take_turns_before_and_after_the_upgrade(ol
         send(THIS, f"--overwrite {tmp_path / 'replaced'}", 0)
         assert {("pump.rpm", 5_000, 20.5)} == saved_points(tmp_path / "replaced")
         take_turns(4)
+        send(old, "--once", 0)
+        assert machines[SOURCE].report().old_senders

@@ -76,6 +76,7 @@ class Clients:
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.reports_refusals = REPORTS_REFUSALS in configuration
         caller.reads_progress_notes = PROGRESS_NOTES in configuration
+        session.is_before_0_8 = not caller.reads_progress_notes
         wait_ms = configuration.get(WAIT_MAX, "")
         if _MILLISECONDS.fullmatch(wait_ms) and (ticket := self.node.context.admission.ticket):
             ticket.wait_max_s = int(wait_ms) / 1000

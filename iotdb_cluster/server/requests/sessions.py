@@ -66,6 +66,8 @@ class Session:
     last_used_ms: int = 0
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
+    is_before_0_8: bool = False
+    """True unless the client is ours, and of release 0.8.0 or later. Only those ask for progress notes."""
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None

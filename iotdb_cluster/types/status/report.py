@@ -503,6 +503,8 @@ class Report:
     """The free disk that a copy must leave. It exceeds the reserve while a low disk would end the wait of an expiry."""
     unprepared_files: int = 0
     """The data files that wait for a summary or for compaction. The newest ones always do."""
+    old_senders: tuple[str, ...] = ()
+    """The pipes with deletes whose last step came through this node, from a sender of release 0.7.0 or earlier."""
     kept_log_bytes: int = 0
     """The entries that the node keeps in archives for members that are off or far behind."""
     needed_series_bytes: int = 0

@@ -14,6 +14,8 @@ from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.cli.main import app
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.cluster.metagroup.peers import introductions
@@ -139,6 +141,17 @@ class TestOnNodes:
                 (problem,) = http.get("/api/cluster").json["cluster"]["problems"]
                 assert ("pipe_failing", True) == (problem["kind"], "pipe ulm leaves out series" in str(problem))
                 assert 1 == metrics(http)["iotdb_problems", "warning"]
+
+    def test_the_edge_warns_of_an_old_sender_with_deletes_until_a_new_one_runs(self, edge, centre, run, monkeypatch):
+        def warns_after(flags):
+            run(edge, centre, f"--once {flags}", 0)
+            return "pipe_sender_outdated" in [problem.kind for problem in find_problems(Survey([edge.report()]))]
+
+        with monkeypatch.context() as old:
+            old.setattr("iotdb_cluster.server.requests.clients.PROGRESS_NOTES", "no client sends this")
+            assert not warns_after("")
+            assert warns_after("--deletes")
+        assert not warns_after("--deletes")
 
     def test_a_sender_on_a_dead_link_says_so_and_stops_at_a_signal(self, edge, centre, tmp_path):
         with Link(centre.addresses[0]) as link:

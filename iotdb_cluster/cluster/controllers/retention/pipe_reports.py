@@ -1,5 +1,7 @@
 """Describes the pipes for SHOW, `status`, the console and the metrics."""
 
+from collections.abc import Mapping
+
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
@@ -48,6 +50,12 @@ def pipe_reports(state: MetaState, time_ns: int) -> tuple[PipeReport, ...]:
         for loss in state.pipes.dropped_sources
     ]
     return *outgoing, *ended, *incoming
+
+
+def old_senders(state: MetaState, old_steps: Mapping[str, int]) -> tuple[str, ...]:
+    """A step of an upgraded sender ends the warning, through whichever node it comes."""
+    with_deletes = (pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes)
+    return tuple(pipe.name for pipe in with_deletes if old_steps.get(pipe.name) == pipe.stepped_at_ms)
 
 
 def _first_loss(state: MetaState, pipe: Pipe) -> str:

@@ -42,6 +42,7 @@ async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> P
         if not reads_notes:
             _check_nothing_protected((await call.fresh_state()).pipes.named(options.name))
         state = await call.enter(state, step)
+    _note_sender(call, state, options.name)
     await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
     return call.view(state, options.database, options.name)
 
@@ -59,7 +60,17 @@ async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeV
             check_inside(database, series.device)
         if step.takes:
             await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
-    return call.view(await call.enter(state, step), database, step.id.name)
+    state = await call.enter(state, step)
+    _note_sender(call, state, step.id.name)
+    return call.view(state, database, step.id.name)
+
+
+def _note_sender(call: PipeCall, state: MetaState, name: str) -> None:
+    """An old sender does not read what each DELETE has named, so `status` warns of it."""
+    if call.session.is_before_0_8 and (pipe := state.pipes.find(name)) is not None:
+        context = call.node.context
+        known = {other: at_ms for other, at_ms in context.old_sender_steps.items() if state.pipes.find(other)}
+        context.old_sender_steps = known | {name: pipe.stepped_at_ms}
 
 
 def check_id(identifier: bytes) -> None:
