@@ -10,7 +10,7 @@ from iotdb_cluster.apps.backup.restores import check_precision
 from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.databases.time_base import TOLERANCE_MS
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.messages.wording import plural
@@ -61,6 +61,12 @@ class MergeCommand:
 
     def run(self, bar: ProgressBar) -> bool:
         """Returns False if some points do not fit their series."""
+        if raw := [self._live[path].path for path in self._chosen if self._is_downsampled_with_ttl(path)]:
+            say(
+                f"Note: continuous queries read {', '.join(raw)}, whose points expire. If the raw points had expired, "
+                "merge downsampled results with --as, so that no query replaces them. "
+                "Before a long merge, lengthen the TTL."
+            )
         is_complete = True
         for path, chosen in self._chosen.items():
             live = self._live[path]
@@ -72,6 +78,12 @@ class MergeCommand:
         if self._options.is_dry_run:
             say("This was a dry run: nothing has changed.")
         return is_complete
+
+    def _is_downsampled_with_ttl(self, path: str) -> bool:
+        """The backup counts, too, because its queries and its TTL may be created again after the merge."""
+        sides = ((self._generation.state, path), (self._state, self._live[path].path))
+        is_read = any(state.continuous_queries.readers_of(database) for state, database in sides)
+        return is_read and any(has_ttl(state, database) for state, database in sides)
 
     def _expiry(self) -> dict[str, int]:
         """Older points are not sent. A clock that is ahead must not leave out points that the cluster would take."""

@@ -408,3 +408,11 @@ def test_wrong_options_are_refused_before_anything_is_written(server, dest):
         assert advice in server.refusal("restore", dest, *words)
     assert [] == server.sql("SELECT v FROM root.a.d")
     assert [] == list(dest.glob("generations/*restore*"))
+
+
+def test_a_merge_of_expiring_points_that_a_query_reads_says_first_how_to_keep_its_results(server, dest, merge):
+    server.sql("INSERT INTO root.raw.d(time, v) VALUES (now(), 1)", SUM_QUERY)
+    server.run("backup", dest)
+    assert "--as" not in "".join(merge("--dry-run"))
+    server.sql("SET TTL TO root.raw 1d")
+    assert "merge downsampled results with --as" in merge("--dry-run")[0]
