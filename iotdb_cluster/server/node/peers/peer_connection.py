@@ -122,8 +122,14 @@ class Connector:
                 raise Unreachable(f"{client.name} is not used: {fault}")
             try:
                 client.call("prove", (proof,), self.left_ms(client.greeting_ends_at_ms))
-            except RequestError as error:
+            except RemoteError as error:
                 raise Unreachable(f"{client.name} does not accept this node: {error.message}") from error
+            except RequestError as error:
+                if self.left_ms(client.greeting_ends_at_ms):
+                    raise Unreachable(f"the greeting of {client.name} broke off: {error.message}") from error
+                raise Unreachable(
+                    f"the greeting of {client.name} took too long: one of the nodes is overloaded, or the link is slow"
+                ) from error
             on_error.pop_all()
         return client
 

@@ -581,3 +581,21 @@ def test_idle_connections_are_bounded_in_number(monkeypatch: pytest.MonkeyPatch)
         calls = [made.call(to, Port.META, "timeoutNow", arguments(n), TIME_MS) for n in range(6)]
         drive(gather([awaited(call) for call in calls]), MonotonicClock())
         assert [2] == [len(idle) for idle in made._idle.values()]
+
+
+@pytest.mark.parametrize(("is_late", "words"), [(False, "does not accept this node"), (True, "took too long")])
+def test_a_late_greeting_is_not_called_a_refusal(is_late, words):
+    is_over = threading.Event()
+
+    def prove(proof, connection):
+        if is_late:
+            is_over.wait(10)
+        raise NotAuthenticated("wrong proof")
+
+    with serving(Peer().table() | {"prove": prove}, service=SERVICE) as server, transport() as made:
+        outcomes = Outcomes()
+        call = "timeoutNow", arguments(1)
+        made.send(node_at(server), Port.META, CONTROL, lambda: call, 500 if is_late else TIME_MS, outcomes)
+        (error,) = outcomes.wait(1)
+        is_over.set()
+    assert words in error.message
