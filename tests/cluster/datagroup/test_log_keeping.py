@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
+from iotdb_cluster.cluster.datagroup.log_keeping import CHECK_INTERVAL_MS, DEPOSED_MS, LogKeeper
 from iotdb_cluster.cluster.raft.events import Compact
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.types.entries import Entry
@@ -77,3 +77,61 @@ def test_the_archive_gets_the_dropped_entries_that_a_follower_lacks():
     keeper.shorten()
     member.step.assert_called_once_with(Compact(LAST - 10))
     assert (21, LAST - 10) == (keeper.archive.first_index, keeper.archive.last_index)
+
+
+def with_archive(file_bytes=10 * MIB, last_install=0):
+    """A follower has missed 2.5 MB, which is more than memory keeps."""
+    member, keeper = replica(follower_at=20, entry_bytes=MIB // 32, room=10 * MIB)
+    member.store.space.file_bytes = file_bytes
+    member.installs.last_up_to.return_value = last_install
+    member.step = lambda event: member.raft.log.compact(event.upto)
+    keeper.shorten()
+    keeper.after_turn(0)
+    return member, keeper
+
+
+def test_the_missed_entries_count_once_in_the_archive_or_in_the_log():
+    _, keeper = with_archive()
+    assert pytest.approx(80 * MIB // 32, rel=0.01) == keeper.bytes_after(20)
+    assert pytest.approx(70 * MIB // 32, rel=0.01) == keeper.archive.size_bytes
+    assert keeper.awaits_follower
+
+
+@pytest.mark.parametrize("state", [{"file_bytes": 2 * MIB}, {"last_install": 50}])
+def test_no_entries_are_kept_that_outgrow_all_files_or_include_an_install(state):
+    member, keeper = with_archive(**state)
+    assert (0, LAST - 10) == (keeper.archive.size_bytes, member.raft.log.snapshot.index)
+    assert not keeper.awaits_follower
+
+
+def test_the_archive_shrinks_as_its_follower_advances():
+    member, keeper = with_archive()
+    member.raft.progress[2].installed_index = 60
+    keeper.after_turn(CHECK_INTERVAL_MS)
+    assert 21 < keeper.archive.first_index <= 61
+    member.raft.progress[2].match_index = LAST
+    keeper.after_turn(2 * CHECK_INTERVAL_MS)
+    assert not keeper.archive
+
+
+def test_the_archive_gives_its_room_back():
+    member, keeper = with_archive()
+    member.room.archive_room_bytes.return_value = MIB
+    keeper.after_turn(CHECK_INTERVAL_MS)
+    assert [] == list(member.context.disk.files())
+
+
+@pytest.mark.parametrize(("after_ms", "is_kept"), [(DEPOSED_MS - 1, True), (DEPOSED_MS, False)])
+def test_a_deposed_leader_keeps_its_archive_for_a_while(after_ms, is_kept):
+    member, keeper = with_archive()
+    member.raft.is_leader = False
+    keeper.after_turn(after_ms)
+    assert is_kept == bool(keeper.archive)
+
+
+def test_a_leader_that_is_elected_again_keeps_its_archive_for_a_follower_that_has_not_answered():
+    member, keeper = with_archive()
+    member.raft.term = 2
+    member.raft.progress[2].match_index = 0
+    keeper.after_turn(CHECK_INTERVAL_MS)
+    assert 21 == keeper.archive.first_index
