@@ -153,6 +153,7 @@ class Feature(Enum):
     DISPUTE_VERDICTS = FORMAT_10, "outvoted replicas, comparisons of any time range, and the command resolve"
 
     TILES = FORMAT_10, "ranges of series for data files, and history that is ordered by series"
+    AGGREGATES_WITH_VALUES = FORMAT_10, "aggregates of scans that skip the rows of other measurements"
     COPIES_IN_STEPS = FORMAT_10, "replicas that are incomplete until the last step of their copy"
 
     def __init__(self, first_format: int, description: str) -> None:
