@@ -226,3 +226,9 @@ def test_the_log_has_one_event_for_all_warnings_of_statements(chosen, db):
     (event,) = [each for each in logged if each["event"] == "statement_warning"]
     assert "governs no device" in event["warning"]
     assert event["warning"] in chosen.warning
+
+
+def test_dropping_tag_keys_is_confirmed_although_no_series_matches(default):
+    confirmation = confirmation_for(default, "DROP UNUSED TAG KEYS root.works.*")
+    assert confirmation.series
+    assert "cannot be undone" in confirmation.message

@@ -20,6 +20,12 @@ from iotdb_cluster.types.ttl_rules import rule_for
 MOST_COUNTED_SERIES = 100_000
 """To count the points of more series would keep the user waiting for too long."""
 
+_TAG_KEYS_WARNING = (
+    "This drops the tag keys of the matching measurements that have no series, which cannot be undone. If anybody "
+    "writes them again with other tags, continuous queries mix old and new results, grants cover other lines, and "
+    "restore --merge refuses older backups."
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Confirmation:
@@ -70,6 +76,8 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             count = _count(schema, _Removal([schema.below(each) for each in databases]))
             what = f"{counted(len(databases), 'database')} with {count.series:,} series and {count.points}"
             return _confirmation(count, f"This deletes {what}.")
+        case sql.DropUnusedTagKeys():
+            return Confirmation(1, _TAG_KEYS_WARNING)
         case sql.SetTtl(path, ttl_ms) | sql.StatementSequence((_, sql.SetTtl(path, ttl_ms))) if ttl_ms != FOR_EVER:
             return _of_ttl(session, schema, path, ttl_ms)
         case sql.UnsetTtl(path):
