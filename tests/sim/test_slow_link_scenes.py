@@ -15,6 +15,7 @@ from iotdb_cluster.cluster.raft.progress import Progress
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES
 from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.calls import Connection
 from tests.sim.cluster.scheduler import MS
@@ -73,7 +74,8 @@ def play_large_write():
 def test_a_large_write_crosses_each_slow_link_once_and_without_an_election():
     scene = play_large_write()
     heartbeat_bytes = 350_000
-    assert scene.network.downlinks[scene.third.place].carried_bytes < 1.1 * 700_000 + heartbeat_bytes
+    probe_bytes = 12 * LARGE_PROBE_BYTES
+    assert scene.network.downlinks[scene.third.place].carried_bytes < 1.1 * 700_000 + heartbeat_bytes + probe_bytes
     assert "0.7 MB of log took" in scene.problems(*scene.nodes)["link_slow"]
 
 
@@ -157,6 +159,15 @@ def test_a_header_whose_link_drops_large_packets_leads_nothing_until_the_link_is
     scene.network.heal()
     scene.until(lambda: scene.group in scene.led_by(scene.header), FIRST_PAUSE_MS + 10_000)
     assert {} == scene.problems(*scene.nodes)
+
+
+def test_a_link_that_drops_only_jumbo_frames_is_noticed(monkeypatch):
+    monkeypatch.setattr("tests.sim.cluster.network.PACKET_BYTES", 8_900)
+    scene = LinkScene().begin()
+    scene.network.drops_large.add(scene.header.place)
+    scene.run_ms(20_000)
+    assert "10.0.0.1:9003 has a link to" in scene.problems(*scene.nodes)["link_drops_packets"]
+    assert [] == scene.led_by(scene.header)
 
 
 def test_such_a_header_gives_up_a_successor_that_cannot_get_its_last_entry():

@@ -6,8 +6,8 @@ from enum import IntEnum
 
 from iotdb_cluster.types.identity import NodeId
 
-LARGE_PROBE_BYTES = 1_600
-"""More than one packet of Ethernet holds."""
+LARGE_PROBE_BYTES = 9_300
+"""More than one packet of Ethernet holds, even a jumbo frame of 9,216 bytes."""
 
 
 class Reluctance(IntEnum):

@@ -23,7 +23,7 @@ def drops_packets(survey: Survey) -> Iterator[Finding]:
             survey,
             node,
             f"has a link to {survey.addresses_of(peers)} that drops large packets: {link.lost_large_probes} probes of "
-            f"{LARGE_PROBE_BYTES} bytes in a row were lost, while small ones passed. The node itself runs. "
+            f"up to {LARGE_PROBE_BYTES} bytes in a row were lost, while small ones passed. The node itself runs. "
             "Correct the MTU of the tunnel, router or interface on the way.",
         )
 

@@ -9,7 +9,7 @@ from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.links import Links
 
 LARGE_PROBE_ROUNDS = 10
-"""One round in so many has a large probe, too. In every round, they would nearly double the traffic of an idle node."""
+"""One round in so many has a large probe, too. In every round, they would multiply the traffic of an idle node."""
 
 SILENT_AFTER_LOSSES = 2
 """After the first lost large probe, a node counts as neither answering nor silent. That makes the other nodes test
