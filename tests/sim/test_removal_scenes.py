@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
 from iotdb_cluster.protocol.rpc.nodes import node_struct
 from iotdb_cluster.storage.partition.moves import MoveStep
@@ -72,3 +73,16 @@ def test_a_successor_joins_a_large_cluster_while_a_removal_waits_for_the_node_th
         scene.remove(after)
         scene.balanced()
     scene.check_everything()
+
+
+def test_a_removal_that_waits_for_a_move_does_not_flood_the_meta_log(monkeypatch):
+    monkeypatch.setattr(MoveController, "_may_fence", lambda *_: False)
+    scene = MovingScene(3, **FEW).boot()
+    scene.add()
+    scene.until(lambda: bool(scene.newest_state().moves.records))
+    scene.run_ms(1_000)
+    meta = scene.nodes[0].node.cluster.member
+    before = meta.applied.index
+    scene.remove(scene.nodes[1])
+    scene.run_ms(2_000)
+    assert 0 < meta.applied.index - before < 10

@@ -137,6 +137,9 @@ class NodeChanges:
                     target = await self._choose(nodes, identifier, deadline)
                     continue
                 is_entered = await self._enter_removal(target, address, deadline)
+                if not is_entered:
+                    # The refused entry is news itself. Waking up for it would fill the log with further ones.
+                    upcoming = Pending()
             if not await self._wait(upcoming, deadline, Deadline.after(self._context.clock, RETRY_MS)):
                 return ASK_AGAIN
 
