@@ -133,3 +133,29 @@ def test_no_fence_stays_up_for_a_flush_that_fails(monkeypatch):
     plant.faulty = []
     scene.balanced()
     scene.check_everything()
+
+
+@pytest.mark.parametrize("faulty_count", [1, 3])
+def test_a_split_that_fails_its_proof_is_no_source_of_a_move(monkeypatch, faulty_count):
+    plant = Plant(monkeypatch, CompactionJob)
+    scene = plant.scene
+    for device in range(8):
+        scene.sql(f"INSERT INTO root.p.d{device}(time, v) VALUES (1, {device}), (2, {device})")
+    scene.sql("FLUSH")
+    points = scene.points_below("root.p")
+    monkeypatch.setattr(copies, "BUSY_POLL_MS", 200)
+    plant.faulty = scene.nodes[:faulty_count]
+    scene.sql("ALTER DATABASE root.p WITH DATA_REGION_GROUP_NUM=2")
+    plant.operator.watch_until(lambda found: "compaction_failing" in kinds(found), 5_000)
+
+    if faulty_count == len(scene.nodes):
+        scene.run_ms(4_000)
+        assert [False] == [record.copied for record in scene.newest_state().moves.records]
+        assert not any(move.lacks_room for node in scene.nodes for move in node.node.report().moves)
+        assert points == scene.points_below("root.p")
+        plant.faulty = []
+    scene.until(lambda: len(scene.table.regions_of("root.p")) == 2, 20_000)
+    scene.balanced(minutes=1)
+    for node in scene.nodes:
+        found = scene.attempt("SELECT v FROM root.p.*", node)
+        assert [[device] * 2 for device in range(8)] == sorted(column.values.tolist() for column in found.columns)

@@ -1,7 +1,12 @@
 """A follower that returns gets a copy or the kept entries, whichever is smaller."""
 
-import pytest
+from dataclasses import replace
 
+import pytest
+from rich.console import Console
+
+from iotdb_cluster.cli.status_tables import show_notices
+from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.datagroup import way_back
 from iotdb_cluster.cluster.datagroup.archive_sending import ArchiveSender
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
@@ -9,6 +14,7 @@ from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.types.formats import FORMAT_9
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
 
 pytestmark = pytest.mark.slow
@@ -120,3 +126,12 @@ def test_in_format_9_the_log_serves_because_no_follower_would_decline(scene):
     scene.nodes[0].old_format = FORMAT_9
     scene.begin().miss_new_rows()
     assert {"entries"} == scene.ways_back()
+
+
+def test_status_shows_the_size_of_the_kept_log(scene):
+    scene.begin().miss_new_rows()
+    report = scene.leading.node.report()
+    assert pytest.approx(sum(map(scene.leading.disk.size, scene.archived())), rel=0.05) == report.kept_log_bytes
+    console = Console(record=True)
+    show_notices(merge_reports([replace(report, kept_log_bytes=89 * MIB)]), console)
+    assert f"{scene.leading.host}:9003 keeps 89 MB of log" in console.export_text()
