@@ -1,7 +1,7 @@
 """Keeps new series from filling the memory of a group's members (docs/internals/writes.md, "The limit on series").
 
-Only a leader decides, before it proposes. So applying an entry, opening a directory, copying a replica and moving a
-slot never depend on the limit, and a node can hold more than its limit allows.
+Only a leader decides, before it proposes. So applying an entry, opening a directory and installing a copy never depend
+on the limit, and a node can hold more than its limit allows. `SeriesFit` guards new replicas and moves.
 """
 
 from collections.abc import Callable, Iterable
