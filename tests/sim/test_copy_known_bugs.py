@@ -120,16 +120,11 @@ def test_a_node_that_has_missed_a_drop_and_a_restore_gets_only_the_points_of_the
     scene.compare_all_replicas()
 
 
-NEEDS_ALL_CHECKSUMS = pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="a source cannot compute the checksum of its own damaged period"
-)
-
-
 @pytest.mark.parametrize(
     "has_new_deletion",
     [
         pytest.param(False, id="known checksums"),
-        pytest.param(True, id="after a deletion", marks=[pytest.mark.long, NEEDS_ALL_CHECKSUMS]),
+        pytest.param(True, id="after a deletion"),
     ],
 )
 def test_two_replicas_that_have_each_lost_the_content_of_another_file_repair_each_other(has_new_deletion):

@@ -199,7 +199,7 @@ def test_a_damaged_file_is_a_fault_until_it_is_repaired(monkeypatch, is_found_at
     scene.settle()
     operator, victim = Operator(scene), scene.nodes[0]
 
-    async def busy(*_):
+    async def busy(*_, **__):
         raise Busy("the others have no time")
 
     with monkeypatch.context() as patch:

@@ -352,6 +352,7 @@ class DataGroupMember(RaftMember):
         if self.flushing.is_busy:
             installed.fail(Busy("the store is being flushed or compacted: send the snapshot again"))
             return
+        self.apply_up_to(None)
         self.check_snapshot(offered)
         self._hooks.require_format(manifest.format)
         job = self.store.begin_install(manifest, staged)

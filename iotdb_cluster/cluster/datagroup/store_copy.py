@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.copy_steps import CopySteps
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
-from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeSources, at_hand
+from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeSources, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.cluster.transfer.staging import StagingArea
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, RequestError
@@ -30,8 +30,9 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, D
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
-from iotdb_cluster.types.periods import Checksum, overlapping
+from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
+from iotdb_cluster.types.unknown_ranges import UnknownCause
 
 log = structlog.get_logger()
 
@@ -47,6 +48,13 @@ class StagedCopy:
 
     manifest: Manifest
     staged: Mapping[str, str]
+
+
+async def wait_for_job(context: Context, store: GroupStore) -> None:
+    clock = context.clock
+    deadline = Deadline.after(clock, JOB_WAIT_MS)
+    while store.is_busy and not deadline.has_passed(clock.now_ms()):
+        await pause(Deadline.after(clock, JOB_POLL_MS))
 
 
 class StoreCopy:
@@ -92,7 +100,7 @@ class StoreCopy:
         If that does not fit, and `may_take_step` agrees, the result may be an incomplete store. Then call this again.
         """
         with self._store.history.copying():
-            await self._wait_for_job()
+            await wait_for_job(self._context, self._store)
             own = self._store.snapshot(with_series=False)
             in_staging: list[DataFile] = []
             try:
@@ -149,9 +157,14 @@ class StoreCopy:
 
     def _step_of(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
         """No range is replaced unless all can be."""
-        steps = CopySteps(own, plan.manifest, set(self._disputed_files(own, plan.manifest)))
+        steps = CopySteps(
+            own, plan.manifest, {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
+        )
         if (step := steps.without_deleted_files()) is not None:
             return replace(plan, manifest=step)
+        for unknown in plan.unavailable:
+            if unknown.cause is UnknownCause.DECAYED and overlapping([unknown], _fetched_in(plan, unknown.database)):
+                raise RangeUnavailable.of(unknown)
         # A step uses the staged files of its own ranges, and removes the others.
         files = _new_files(plan, own)
         staged_bytes = _size_of(files) - self._staging.missing_bytes(files)
@@ -161,12 +174,6 @@ class StoreCopy:
             return None
         # The other half of the room is left to the other groups of this node.
         return replace(plan, manifest=steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2))
-
-    async def _wait_for_job(self) -> None:
-        clock = self._context.clock
-        deadline = Deadline.after(clock, JOB_WAIT_MS)
-        while self._store.is_busy and not deadline.has_passed(clock.now_ms()):
-            await pause(Deadline.after(clock, JOB_POLL_MS))
 
     def _range_sources(self, own: Manifest) -> RangeSources:
         history = self._store.history
@@ -219,6 +226,8 @@ class StoreCopy:
                 if checksum is not None:
                     self._checksums[path].remember(period, checksum)
         await self._pull(plan, fetched, space_limit)
+        for file in self._last_copies(own, plan):
+            keep_aside(self._context.disk, f"{self._store.history.directory}/{file.directory_path}", space_limit.check)
         # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
@@ -270,6 +279,19 @@ class StoreCopy:
             for period in overlapping(list(periods_of(database.files, ())), disputes[database.path]):
                 yield from (file for file in period.files if file.directory_path not in kept)
 
+    def _last_copies(self, own: Manifest, plan: CopyPlan) -> Iterator[DataFile]:
+        """The replaced files that are damaged, or have times which the source has lost or has only in invalid files."""
+        kept = {file.directory_path for file in plan.manifest.files}
+        losses = {database.path: database.losses for database in plan.manifest.databases}
+        damaged = self._store.damaged_paths
+        for database in (each for each in own.databases if each.path in losses):
+            lacking: list[TimeRange] = [each for each in plan.unavailable if each.database == database.path]
+            lacking += [span for loss in losses[database.path] if loss not in database.losses for span in loss.spans]
+            for file in (each for each in database.files if each.directory_path not in kept):
+                is_lacking = any(each.first <= file.max_time and file.min_time <= each.last for each in lacking)
+                if is_lacking or file.directory_path in damaged:
+                    yield file
+
     def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
         """Nobody knows which replica is right, so this one's points must survive the copy."""
         path = f"{self._store.history.directory}/{file.directory_path}"
@@ -298,6 +320,10 @@ def _frees_space(plan: CopyPlan, own: Manifest) -> bool:
 def _new_files(plan: CopyPlan, own: Manifest) -> list[DataFile]:
     own_paths = {file.directory_path for file in own.files}
     return [file for file in plan.manifest.files if file.directory_path not in own_paths]
+
+
+def _fetched_in(plan: CopyPlan, database: str) -> list[Period]:
+    return list(periods_of([file for file in plan.fetched if file.database == database], ()))
 
 
 def _node_of(plan: CopyPlan, file: DataFile) -> Node:

@@ -61,6 +61,9 @@ class RaftMember(ABC):
         self.applied = raft.log.snapshot
         self._waiting = WaitingProposals()
         self._reads = WaitingReads()
+        self._apply_limit: LogIndex | None = None
+        self._held_entries: list[Entry] = []
+        """The committed entries after `_apply_limit`."""
         self._queued_events: list[Event] | None = None
         """None unless the member is suspended."""
         self.is_closed = False
@@ -151,6 +154,7 @@ class RaftMember(ABC):
 
     def suspend(self) -> None:
         """Queue all events until `resume`, because the state machine is being replaced."""
+        assert not self._held_entries, "they belong to the state that is being replaced"
         self._queued_events = []
         self._note_step_result()
 
@@ -238,7 +242,21 @@ class RaftMember(ABC):
             case _:
                 assert_never(effect)
 
+    def apply_up_to(self, index: LogIndex | None) -> None:
+        """Hold later entries back when they are committed, or none with None. Their proposals and reads wait."""
+        self._apply_limit = index
+        held, self._held_entries = self._held_entries, []
+        if held and not self.is_closed:
+            self._apply(held)
+
+    def _hold_after(self, index: LogIndex, entries: Sequence[Entry]) -> list[Entry]:
+        """Return the entries that may be applied."""
+        self._held_entries += [entry for entry in entries if entry.index > index]
+        return [entry for entry in entries if entry.index <= index]
+
     def _apply(self, entries: Sequence[Entry]) -> None:
+        if self._apply_limit is not None:
+            entries = self._hold_after(self._apply_limit, entries)
         done: list[Proposal] = []
         for entry in entries:
             outcome = self.apply_entry(entry)

@@ -231,6 +231,7 @@ class ClusterNode:
             purge_waits_ms=self._controllers.loop.purges.waits_ms(self.context.clock.now_ms()),
             name_troubles=self._name_troubles(),
             snapshots=self._controllers.maker.hooks.receiver.reports(),
+            unavailable_ranges=self._controllers.repairs.unavailable_ranges(),
             differences=self._controllers.repairs.history.reports(),
             comparisons=self._controllers.repairs.history.comparison_reports(),
             failing_processes=self.failing_processes(),

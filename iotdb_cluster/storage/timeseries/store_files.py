@@ -109,6 +109,9 @@ class StoreFiles(StoreReads):
         """The `directory_path` of each file that the store needs, and in which damage was found since the start."""
         return frozenset(path for path in list(self._place.health.damaged) if path in self._files)
 
+    def damage_of(self, path: str) -> Corruption | None:
+        return self._place.health.damaged.get(path)
+
     @property
     def failed_jobs(self) -> FailedJobs:
         return self._place.health.failed_jobs

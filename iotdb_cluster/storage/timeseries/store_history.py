@@ -1,6 +1,6 @@
 """The history of one store, as copies and comparisons between replicas need it."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
@@ -16,7 +16,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.state import StoreState
@@ -114,12 +114,12 @@ class StoreHistory:
             for database in manifest.databases
             for span in self.disputes.verdict_on(database.path).outvoted
         ]
-        return tuple(sorted([*self.damaged_ranges(manifest), *outvoted]))
+        return tuple(sorted([*self.damaged_ranges(manifest.files), *outvoted]))
 
-    def damaged_ranges(self, manifest: Manifest) -> set[UnknownRange]:
+    def damaged_ranges(self, files: Iterable[DataFile]) -> set[UnknownRange]:
         health = self._place.health
         ranges: set[UnknownRange] = set()
-        for file in manifest.files if health.damaged else ():
+        for file in files if health.damaged else ():
             if file.directory_path in health.damaged:
                 cause = UnknownCause.INVALID if file.directory_path in health.invalid else UnknownCause.DECAYED
                 ranges.add(UnknownRange(file.database, file.min_time, file.max_time, cause))

@@ -90,6 +90,22 @@ class SnapshotReport:
 
 
 @dataclass(frozen=True, slots=True)
+class UnavailableReport:
+    """The times of a damaged file of this node, which no other member has served at the last attempt."""
+
+    header: NodeId
+    database: str
+    first: int
+    last: int
+    path: str
+    """The file, within the directory of the node."""
+    is_invalid: bool
+    """True if the file has right checksums over wrong content."""
+    awaited: tuple[NodeId, ...]
+    """The members that may still have these times. They have not responded, or lag."""
+
+
+@dataclass(frozen=True, slots=True)
 class DifferenceReport:
     """The replica of this node and that of `peer` had other points of a database after the same log entry."""
 
@@ -459,6 +475,7 @@ class Report:
     """The look-ups of other nodes' names that are slow or fail, in words."""
     snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
     """By the header of the group."""
+    unavailable_ranges: tuple[UnavailableReport, ...] = ()
     differences: tuple[DifferenceReport, ...] = ()
     comparisons: dict[NodeId, ComparisonReport] = field(default_factory=dict)
     """By the header of the group. A replica has none until it has compared all its databases since its start."""

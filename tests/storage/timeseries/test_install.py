@@ -61,11 +61,14 @@ def test_only_the_kept_files_with_a_new_deletion_need_another_survey():
     assert [200] == [file.min_time for file in follower.store.data_files() if not file.is_surveyed]
 
 
-def test_nothing_is_installed_if_a_kept_file_turns_out_damaged_meanwhile():
+def test_a_kept_file_that_turns_out_damaged_meanwhile_waits_for_the_next_copy():
     absence = Absence()
-    kept = files_of(absence.follower)[0]
-    with pytest.raises(MalformedInput, match=kept.name):
-        absence.catch_up(before_install=lambda: absence.follower.store.note_damage(kept.directory_path, "a test"))
+    absence.miss(day(DAYS))
+    leader, follower = absence.leader, absence.follower
+    kept = files_of(follower)[0].directory_path
+    source = Source(leader.store, leader.disk)
+    copy(source, follower.store, follower.disk, before_install=lambda: follower.store.note_damage(kept, "a test"))
+    assert (leader.store.covered, {kept}) == (follower.store.covered, follower.store.damaged_paths)
     assert [0, 1] == absence.catch_up()
 
 

@@ -71,6 +71,9 @@ class MemoryDisk:
         self.files[path] = bytearray(data)
         self.durable[path] = bytes(data)
 
+    def link(self, old: str, new: str) -> bool:
+        return False
+
     def rename(self, old: str, new: str) -> None:
         self.step("rename", old)
         self.files[new] = self.files.pop(old)

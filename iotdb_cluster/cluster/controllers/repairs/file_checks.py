@@ -16,12 +16,12 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.repairs.start_files import SPARE_BYTES
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import ArrivedDamaged
-from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     Miswritten,
     check_content,
@@ -96,7 +96,7 @@ def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
         yield from content_steps(disk, store.history.directory, file)
     except Corruption as damage:
         # The store knows decayed bytes already, with their offset. It ignores a file that was merged meanwhile.
-        if isinstance(damage, Miswritten) or store.damage is None:
+        if isinstance(damage, Miswritten) or path not in store.damaged_paths:
             store.note_damage(path, damage.what)
     except MemoryError:
         log.warning(
@@ -104,35 +104,36 @@ def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
         )
 
 
-def check_replacements(disk: Disk, store: GroupStore, copy: StagedCopy) -> None:
-    """Raise `FileDamaged` if a repair has fetched a miswritten file, and would gain nothing by it.
+def miswritten_in(disk: Disk, copy: StagedCopy, *, only_footers: bool) -> list[DataFile]:
+    """Test the files that a repair has fetched. Remove and return the miswritten ones.
 
-    Replicas that have all made the same mistake would otherwise exchange their files for ever. But such a file must not
-    prevent the repair of a decayed one, if it can be installed at all.
+    Replicas that have all made the same mistake would otherwise exchange their files for ever.
     """
-    kept = {file.directory_path for file in copy.manifest.files}
-    replaced = [file for file in store.data_files() if file.directory_path not in kept]
-    has_decay = any(_has_decayed(disk, store, file) for file in replaced)
-    check = check_footer if has_decay else check_content
+    check = check_footer if only_footers else check_content
+    miswritten: list[DataFile] = []
     for file in copy.manifest.files:
         if (path := copy.staged.get(file.directory_path)) is None:
             continue
         try:
             check(disk, path.removesuffix(f"/{file.directory_path}"), file)
-        except Miswritten as damage:
+        except Miswritten:
             # The source still has the file. If this copy stayed, the attempt with the next source might keep it.
             disk.remove(path)
-            raise FileDamaged(f"the source has a damaged file in {file.database}, too: {damage.what}") from damage
+            miswritten.append(file)
         except Corruption as damage:
             raise ArrivedDamaged(f"{damage.path} has decayed since it arrived: {damage.what}") from damage
+    return miswritten
 
 
-def _has_decayed(disk: Disk, store: GroupStore, file: DataFile) -> bool:
-    try:
-        verify_file(disk, f"{store.history.directory}/{file.directory_path}", file)
-    except Corruption:
-        return True
-    return False
+def replace_if_missing(member: DataGroupMember, path: str) -> None:
+    """In a turn, put an empty file in the place of a missing one. It is just as damaged.
+
+    A missing file beside the leftover of a job would make the next start take the catalog for an outdated one.
+    """
+    disk, full_path = member.context.disk, f"{member.store.history.directory}/{path}"
+    is_needed = not member.is_closed and member.store.data_file(path) is not None
+    if is_needed and not disk.exists(full_path) and disk.free_bytes() >= SPARE_BYTES:
+        disk.write_durably(full_path, b"")
 
 
 def _load_position(context: Context) -> _Position | None:

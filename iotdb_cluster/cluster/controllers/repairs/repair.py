@@ -1,22 +1,33 @@
-"""Finds damaged files, and repairs their data groups: what differs from another member is fetched from it.
+"""Finds damaged files, and repairs their data groups from the other members.
 
-The log of such a group is intact, with term, vote and all acknowledged entries. Only the flushed content is missing,
-and it is the same on every member that has applied it. A replica that could be opened stays in use until everything is
-pulled. One that could not does not vote, acknowledge or serve until then.
+The log of such a group is intact, with term, vote and all acknowledged entries. Only flushed content is missing, and it
+is the same on every member that has applied it.
+
+- A replica with damaged data files stays in use, and replaces just their time ranges (`range_offers.py`).
+- A replica whose catalog or schema is damaged at a start cannot be opened. It copies what differs from the offer of
+  another member, and does not vote, acknowledge or serve until then.
 """
 
-from collections import Counter
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import product
+from typing import NamedTuple
 
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.repairs.file_checks import check_replacements, checked_blocks
+from iotdb_cluster.cluster.controllers.repairs.file_checks import (
+    checked_blocks,
+    miswritten_in,
+    replace_if_missing,
+)
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.incomplete_replicas import IncompleteReplicas
+from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOfferMaker, RangeOffers
+from iotdb_cluster.cluster.controllers.repairs.range_search import RangeSearch
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
@@ -27,21 +38,28 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
 )
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import last_install
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
+from iotdb_cluster.cluster.datagroup.snapshots import other_members
+from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy, StoreCopy
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.pull import SpaceLimit
+from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.parquet.aside import move_aside
+from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside, move_aside
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.status.report import SnapshotReport
+from iotdb_cluster.types.status.report import SnapshotReport, UnavailableReport
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 log = structlog.get_logger()
 
@@ -79,12 +97,23 @@ class DamagedGroup:
     `store` is the one of a replica that was in use until now. Otherwise `damaged_store` has what is left of its files.
     """
 
-    damage: Corruption
-    recovered: RecoveredGroup | None
+    damage: Corruption | None = None
+    """What has kept the replica from opening."""
+    recovered: RecoveredGroup | None = None
     store: GroupStore | None = None
     damaged_store: GroupStore | None = None
     attempts: int = 0
     retry_at_ms: int = 0
+    search: RangeSearch = field(default_factory=RangeSearch)
+
+
+class _Choice(NamedTuple):
+    """A person wants the points that `source` has in these ranges."""
+
+    group: GroupId
+    source: NodeId
+    ranges: tuple[UnknownRange, ...]
+    outcome: Pending[None]
 
 
 class NotClosed(Busy):
@@ -117,21 +146,28 @@ class RepairController:
         self._damaged: dict[GroupId, DamagedGroup] = {}
         self._repairs: Counter[GroupId] = Counter()
         """How often each group was repaired since the start."""
-        self._hopeless: set[str] = set()
-        """Damaged files of which there is no other copy. Each is logged once."""
+        self._examined: dict[GroupId, frozenset[str]] = {}
+        """The damaged files of each replica in use. Each is logged and examined once."""
+        self._choices: deque[_Choice] = deque()
 
     def add(self, group: GroupId, recovered: RecoveredGroup, damage: Corruption) -> bool:
         """Repair this group, whose files could not be opened; False if no other node has its content."""
-        return self._add_damaged(group, log_of(recovered).membership, damage, recovered)
-
-    def _add_damaged(
-        self, group: GroupId, membership: Membership | None, damage: Corruption, recovered: RecoveredGroup | None
-    ) -> bool:
-        others = self._other_voters(membership)
+        others = self._other_voters(log_of(recovered).membership)
         if others:
             log.error("data_group_damaged", group=group, damage=str(damage), pulled_from=others)
             self._damaged[group] = DamagedGroup(damage, recovered)
         return bool(others)
+
+    def replace_ranges(self, group: GroupId, source: NodeId, ranges: Sequence[UnknownRange]) -> Pending[None]:
+        """Try once to take these times from a member, even if it is outvoted there. For any thread."""
+        distrusted = tuple(replace(each, cause=UnknownCause.OUTVOTED) for each in ranges)
+        choice = _Choice(group, source, distrusted, Pending())
+        self._choices.append(choice)
+        return choice.outcome
+
+    def unavailable_ranges(self) -> tuple[UnavailableReport, ...]:
+        """For any thread."""
+        return tuple(report for damaged in self._damaged.copy().values() for report in damaged.search.reports)
 
     def _other_voters(self, membership: Membership | None) -> list[NodeId]:
         return [] if membership is None else sorted(membership.all_voters - {self._context.me.identifier})
@@ -142,6 +178,7 @@ class RepairController:
     async def run(self, end: Pending[None]) -> None:
         """Repair damaged groups, and read all files from time to time, until `end` is resolved."""
         clock = self._context.clock
+        await self._look_for_damage(end)
         for group in self._context.disk.list_directory(PULLED_DIRECTORY):
             if group not in map(str, self._damaged):
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
@@ -155,7 +192,8 @@ class RepairController:
                 start_files_at_ms = clock.now_ms()
             await self._start_files.rewrite()
             await self._incomplete.complete()
-            self._look_for_damage(end)
+            await self._look_for_damage(end)
+            await self._follow_choices()
             with suppress(_Stopped):
                 await self._repair_all(end)
             await self.history.step(lambda: end.done)
@@ -182,17 +220,34 @@ class RepairController:
             await pause(Deadline.after(clock, CLOSE_POLL_MS))
             await self._start_files.rewrite()
 
-    def _look_for_damage(self, end: Pending[None]) -> None:
+    async def _look_for_damage(self, end: Pending[None]) -> None:
         for member in self._groups:
-            damage = member.store.damage
-            if damage is None or member.group in self._damaged:
-                continue
-            is_added = self._add_damaged(member.group, member.raft.membership, damage, None)
-            if is_added and self._repairs[member.group]:
-                _find_all_damage(member.store, end)
-            if not is_added and damage.path not in self._hopeless:
-                self._hopeless.add(damage.path)
-                log.error("data_file_damaged", group=member.group, damage=str(damage), reads="fail if they need it")
+            group, store = member.group, member.store
+            others = self._other_voters(member.raft.membership)
+            damaged, examined = store.damaged_paths, self._examined.get(group, frozenset())
+            if damaged - examined and self._repairs[group]:
+                _find_all_damage(store, end)
+                damaged = store.damaged_paths
+            self._examined[group] = damaged
+            for path in sorted(damaged - examined):
+                if not end.done:
+                    await self._examine(member, path, others)
+            if damaged and others:
+                self._damaged.setdefault(group, DamagedGroup())
+            if damaged != examined and group in self._damaged:
+                self._damaged[group].attempts = 0
+                self._damaged[group].retry_at_ms = 0
+
+    async def _examine(self, member: DataGroupMember, path: str, others: Sequence[NodeId]) -> None:
+        """Log a damaged file. Its checksums tell the store whether it has decayed or is invalid."""
+        damage = str(member.store.damage_of(path))
+        if others:
+            log.error("data_group_damaged", group=member.group, damage=damage, pulled_from=others)
+        else:
+            log.error("data_file_damaged", group=member.group, damage=damage, reads="fail if they need it")
+        for _ in member.store.check_file(path):
+            pass
+        await self._context.runtime.run_in_turn(partial(replace_if_missing, member, path))
 
     async def _repair_all(self, end: Pending[None]) -> None:
         clock = self._context.clock
@@ -202,35 +257,44 @@ class RepairController:
                 continue
             if (member := self._groups.get(group)) is not None and member.store.awaited is not None:
                 continue  # Its snapshot replaces the damaged files, and needs all the room.
-            if await self._repair_from_any(group, damaged, end):
-                self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
+            await self._ask_each_member(group, damaged, end)
+            if self._is_over(group):
+                self._forget(group)
             else:
                 damaged.retry_at_ms = clock.now_ms() + backoff_ms(damaged.attempts, REPAIR_AGAIN_MS, REPAIR_MAX_MS)
                 damaged.attempts += 1
 
-    async def _repair_from_any(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> bool:
-        """Ask one member after the other. True if the group is no longer damaged."""
+    def _is_over(self, group: GroupId) -> bool:
+        """True if the replica is in use without damage, or if this node has left the group."""
+        member = self._groups.get(group)
+        return self._damaged[group].recovered is None and (member is None or member.store.damage is None)
+
+    def _forget(self, group: GroupId) -> None:
+        self._damaged.pop(group, None)
+        self._maker.hooks.receiver.forget(group)
+        self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
+
+    async def _ask_each_member(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
+        """Each member serves the ranges that it can. Invalid files are the last resort for a decayed range."""
         if damaged.recovered is not None:
-            membership = log_of(damaged.recovered).membership
-        elif (member := self._groups.get(group)) is not None:
-            membership = member.raft.membership  # it may have changed since the last attempt
+            others = self._other_voters(log_of(damaged.recovered).membership)
         else:
-            del self._damaged[group]  # this node has left the group
-            return True
-        for identifier in self._other_voters(membership):
-            source = self._context.address_book.find(identifier)
-            if source is None:
+            member = self._groups.get(group)
+            others = [] if member is None else self._other_voters(member.raft.membership)
+        sources = [node for node in map(self._context.address_book.find, others) if node is not None]
+        for takes_invalid, source in product((False, True), sources):
+            if end.done or self._is_over(group):
+                return
+            if takes_invalid and not damaged.search.may_serve_invalid(source.identifier):
                 continue
             self._open_damaged_store(group, damaged, end)
             try:
-                await self._repair(source, group)
+                await self._repair(source, group, takes_invalid=takes_invalid)
             except RequestError as error:
                 log.info("data_group_not_repaired_yet", group=group, source=str(source), reason=str(error))
                 if isinstance(error, NotClosed):
-                    return False
-            if group not in self._damaged:
-                return True
-        return False
+                    break
+        damaged.search.end_round(self._groups.serving(group), others)
 
     def _open_damaged_store(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
         """Open the files of a replica that could not start, once for all attempts. Raise `_Stopped`.
@@ -251,59 +315,136 @@ class RepairController:
         at_least = last_dropped(damaged.recovered.snapshot)
         damaged.damaged_store = self._maker.open_damaged_store(store_directory(NodeId(group)), at_least, on_read)
 
-    async def _repair(self, source: Node, group: GroupId) -> None:
-        """Fetch and check all files that differ before replacing any. After a crash, the repair goes on with them."""
-        context = self._context
-        offer = await self._offer_of(source, group)
-        covered = offer.manifest.covered.index
-        await self._check_source(source, group)
-        member = self._groups.get(group)
-        if member is not None:
-            member.log_keeper.needed_from = covered
-        store = self._store_of(group)
-        report = partial(self._maker.hooks.receiver.note_copy, group)
-        async with StoreCopy(context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report).staged() as result:
-            await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
-            if member is not None:
-                check_replacements(context.disk, store, result)
-            await self._close_replica(group, covered)
-            # The directory changes from here on, so a further attempt must open it again.
-            self._damaged[group].damaged_store = None
-            move_aside(context.disk, self._damaged[group].damage.path)
-            store.install(result.manifest, result.staged)
-        if self._damaged[group].store is None:
-            store = self._opened_again(group)
-        await context.runtime.run_in_turn(lambda: self._add(group, store))
-        self._repairs[group] += 1
-        log.info("data_group_repaired", group=group, source=str(source), index=covered)
+    async def _repair(self, source: Node, group: GroupId, *, takes_invalid: bool) -> None:
+        member, search = self._groups.get(group), self._damaged[group].search
+        if member is None:
+            await self._repair_closed(source, group)
+            return
 
-    async def _offer_of(self, source: Node, group: GroupId) -> RemoteHistory:
+        def wanted(own: Manifest) -> Iterable[UnknownRange]:
+            ranges = member.store.history.damaged_ranges(own.files)
+            return search.decayed_and_unserved(ranges) if takes_invalid else ranges
+
+        accepted = UnknownCause.INVALID if takes_invalid else None
+        maker = await self._offer_maker(member, source, wanted, search, accepted)
+        async with maker.offers() as offers:
+            search.note_offers(source.identifier, offers)
+            if offers.served:
+                await self._take_ranges(member, offers, search, takes_invalid=takes_invalid)
+                self._note_repair(group, source, offers.own)
+
+    async def _repair_closed(self, source: Node, group: GroupId) -> None:
+        """Fetch and check all files that differ before replacing any. After a crash, the repair goes on with them."""
+        context, damaged = self._context, self._damaged[group]
+        store = damaged.store or damaged.damaged_store
+        if damaged.recovered is None or store is None:
+            raise UnknownGroup("this node has left the group")
+        at_least = max(_needed_index(damaged.recovered), 0 if store.awaited is None else store.awaited.index)
+        offer = await self._offer_of(source, group, at_least)
+        await self._check_source(source, group)
+        async with self._copy(group, store, offer, other_members(context, group, offer)).staged() as result:
+            await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
+            # The directory changes from here on, so a further attempt must open it again.
+            damaged.damaged_store = None
+            if damaged.damage is not None:
+                move_aside(context.disk, damaged.damage.path)
+            store.install(result.manifest, result.staged)
+        await context.runtime.run_in_turn(partial(self._add, group, damaged.store or self._opened_again(group)))
+        self._note_repair(group, source, offer)
+
+    def _note_repair(self, group: GroupId, source: Node, offer: RemoteHistory) -> None:
+        self._repairs[group] += 1
+        log.info("data_group_repaired", group=group, source=str(source), index=offer.manifest.covered.index)
+
+    async def _follow_choices(self) -> None:
+        while self._choices:
+            choice = self._choices.popleft()
+            try:
+                await self._follow(choice)
+            except RequestError as error:
+                choice.outcome.fail(error)
+            else:
+                choice.outcome.resolve(None)
+            if choice.group not in self._damaged or self._is_over(choice.group):
+                self._forget(choice.group)
+
+    async def _follow(self, choice: _Choice) -> None:
+        member, source = self._groups.serving(choice.group), self._context.address_book.find(choice.source)
+        if member is None or source is None or choice.source not in self._other_voters(member.raft.membership):
+            raise UnknownGroup(f"this node and node {choice.source} are not two replicas of data group {choice.group}")
+        search = RangeSearch()
+        maker = await self._offer_maker(member, source, lambda own: choice.ranges, search, UnknownCause.OUTVOTED)
+        async with maker.offers() as offers:
+            if unserved := set(choice.ranges) - offers.served:
+                raise RangeUnavailable.of(min(unserved))
+            if offers.served:
+                await self._take_ranges(member, offers, search, takes_invalid=False)
+        log.warning("ranges_replaced", group=choice.group, source=str(source), ranges=len(choice.ranges))
+
+    async def _offer_maker(
+        self,
+        member: DataGroupMember,
+        source: Node,
+        wanted: Callable[[Manifest], Iterable[UnknownRange]],
+        search: RangeSearch,
+        accepted: UnknownCause | None,
+    ) -> RangeOfferMaker:
+        """The source also serves its unknown ranges of the `accepted` cause."""
+        context, group = self._context, member.group
+
+        async def ask(at_least: LogIndex, timeout_ms: int) -> RemoteHistory:
+            offer = await search.with_unusable(await self._offer_of(source, group, at_least, timeout_ms))
+            return replace(offer, unknown=tuple(each for each in offer.unknown if each.cause is not accepted))
+
+        await self._check_source(source, group)
+        needed = _needed_index(await context.runtime.run_in_turn(lambda: self._log(group)))
+        await member.flushing.flush_up_to(needed, Deadline.after(context.clock, CLOSE_MS))
+        return RangeOfferMaker(member, ask, wanted)
+
+    async def _take_ranges(
+        self, member: DataGroupMember, offers: RangeOffers, search: RangeSearch, *, takes_invalid: bool
+    ) -> None:
+        """Fetch and test the helper's files. Then go back to the entry of the own offer, and apply the log again."""
+        context, group, store = self._context, member.group, member.store
+        async with self._copy(group, store, offers.own, [at_hand(offers.helper)]).staged() as result:
+            miswritten = miswritten_in(context.disk, result, only_footers=takes_invalid)
+            for file in miswritten:
+                # Without a usable footer, a file is of as little use as a decayed one.
+                search.note_unusable(file, UnknownCause.DECAYED if takes_invalid else UnknownCause.INVALID)
+            if miswritten:
+                raise FileDamaged(f"the source has an invalid file in {miswritten[0].database}")
+            if takes_invalid:
+                self._keep_replaced(store, result)
+            await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
+            await self._close_replica(member, result)
+            store.install(result.manifest, result.staged)
+        await context.runtime.run_in_turn(partial(self._add, group, store))
+
+    def _keep_replaced(self, store: GroupStore, copy: StagedCopy) -> None:
+        """These files may have rows that the invalid ones have lost."""
+        disk = self._context.disk
+        space_limit = SpaceLimit(disk, copy_floor_bytes(self._context))
+        for path in sorted({file.directory_path for file in store.data_files()}.difference(copy.manifest.paths)):
+            keep_aside(disk, f"{store.history.directory}/{path}", space_limit.check)
+
+    def _copy(self, group: GroupId, store: GroupStore, offer: RemoteHistory, helpers: Sequence[Helper]) -> StoreCopy:
+        report = partial(self._maker.hooks.receiver.note_copy, group)
+        return StoreCopy(self._context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report, helpers=helpers)
+
+    async def _offer_of(
+        self, source: Node, group: GroupId, at_least: LogIndex, timeout_ms: int | None = None
+    ) -> RemoteHistory:
         context = self._context
         recovered = await context.runtime.run_in_turn(lambda: self._log(group))
-        at_least = _needed_index(recovered)
-        member = self._groups.get(group)
-        if member is not None:
-            # An older offer would lack deletions that the files here have applied, so all of them might differ.
-            at_least = max(at_least, member.store.covered.index)
         own_format = context.runtime.journal.format
         committed = committed_in(recovered) if supports(own_format, Feature.COMMITS_FOR_REPAIRS) else None
-        data = await context.peers.offer_store(source, group, at_least, committed, is_paged=True)
+        data = await context.peers.offer_store(source, group, at_least, committed, is_paged=True, timeout_ms=timeout_ms)
         offer = RemoteHistory.of(data, context.peers.list_periods)
         if offer.manifest.covered.index < at_least:
             raise MalformedInput(
                 f"{source} offers the content of entry {offer.manifest.covered}, at least {at_least} is needed"
             )
         return offer
-
-    def _store_of(self, group: GroupId) -> GroupStore:
-        """The store whose intact files a repair keeps. Raise `UnknownGroup` if its replica was dropped meanwhile."""
-        member, damaged = self._groups.get(group), self._damaged[group]
-        if member is not None:
-            return member.store
-        store = damaged.store or damaged.damaged_store
-        if store is None:
-            raise UnknownGroup("this node has left the group")
-        return store
 
     async def _check_source(self, source: Node, group: GroupId) -> None:
         """Raise a `RequestError` if the source has lost committed entries. Its files would replace them in this log."""
@@ -322,35 +463,37 @@ class RepairController:
 
     def _log(self, group: GroupId) -> RecoveredGroup:
         """The log of a damaged group. Raise `UnknownGroup` if its replica was dropped meanwhile."""
-        recovered = self._damaged[group].recovered
+        recovered = self._damaged[group].recovered if group in self._damaged else None
         if recovered is None and self._groups.get(group) is None:
-            del self._damaged[group]
             raise UnknownGroup("this node has left the group")
         return recovered or self._context.runtime.journal.saved(group)
 
-    async def _close_replica(self, group: GroupId, covered: LogIndex) -> None:
+    async def _close_replica(self, member: DataGroupMember, copy: StagedCopy) -> None:
         """Close a replica that is in use, once another member leads. Raise `Busy` if that takes too long."""
         context = self._context
         deadline = Deadline.after(context.clock, CLOSE_MS)
-        while not await context.runtime.run_in_turn(lambda: self._is_closed(group, covered)):
+        while not await context.runtime.run_in_turn(lambda: self._is_closed(member, copy)):
             if deadline.has_passed(context.clock.now_ms()):
                 raise NotClosed("the replica is busy or leads its group")
             await pause(Deadline.after(context.clock, CLOSE_POLL_MS))
 
-    def _is_closed(self, group: GroupId, covered: LogIndex) -> bool:
+    def _is_closed(self, member: DataGroupMember, copy: StagedCopy) -> bool:
         """Close a replica if possible. False if it must be tried again. Its log goes on after the repair."""
-        recovered, member = self._log(group), self._groups.get(group)
-        if member is None:
-            return True
+        if member.is_closed:
+            raise UnknownGroup("this node has left the group")
+        group = member.group
+        recovered = self._log(group)
         if member.store.awaited is not None:
             raise NotClosed("a snapshot is replacing its files in steps")
-        if _needed_index(recovered) > covered:
+        if _needed_index(recovered) > copy.manifest.covered.index:
             raise NotClosed("its log no longer has the entries behind the pulled files")
         if member.raft.is_leader:
             member.step(TransferLeadership())
         if member.raft.is_leader or member.flushing.is_busy or self._maker.hooks.receiver.is_receiving(group):
             return False
-        damaged = self._damaged[group]
+        if not all(path in copy.staged or member.store.data_file(path) for path in copy.manifest.paths):
+            raise NotClosed("a flush has dropped files that the repair keeps")
+        damaged = self._damaged.setdefault(group, DamagedGroup())
         damaged.recovered, damaged.store = recovered, member.store
         self._groups.remove(group)
         self._maker.hooks.readers.drop_group(group)
@@ -360,7 +503,7 @@ class RepairController:
         return True
 
     def _opened_again(self, group: GroupId) -> GroupStore:
-        """Open a repaired store as a start would. That may find damage in a kept file, which needs another repair."""
+        """Open a repaired store as a start would. If that fails, it needs another repair."""
         try:
             return self._maker.open_store(store_directory(NodeId(group)))
         except Corruption as damage:
@@ -369,10 +512,14 @@ class RepairController:
 
     def _add(self, group: GroupId, store: GroupStore) -> None:
         header = self._context.address_book.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
-        recovered = self._damaged.pop(group).recovered
+        damaged = self._damaged[group]
+        recovered = damaged.recovered
         assert recovered is not None, "the replica was closed"
         self._maker.hooks.receiver.forget(group)
         self._groups.add(self._maker.recovered_data_group(header, recovered, store))
+        damaged.damage = None
+        damaged.recovered = None
+        damaged.store = None
         self._post_context()
 
 

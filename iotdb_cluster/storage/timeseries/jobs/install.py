@@ -89,9 +89,8 @@ class InstallJob(Job):
         path = self._task.staged.get(file.directory_path)
         if path is None:
             kept = own.get(file.directory_path)
-            # A step may keep a damaged file, which a later step replaces.
-            is_damaged = file.directory_path in self._place.health.damaged and self._task.received.awaited is None
-            if kept is None or kept.digest != file.digest or is_damaged:
+            # A kept file may be damaged. Its range must not hold up the others, and a repair replaces it later.
+            if kept is None or kept.digest != file.digest:
                 raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged, and is not here")
         elif not self._place.disk.exists(path):
             raise MalformedInput(f"the file {file.directory_path} of the snapshot was not staged")

@@ -1,0 +1,75 @@
+"""What the repair of a replica has learnt about the other members, and which ranges none of them serves."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import islice
+
+from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOffers
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.status.report import UnavailableReport
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+
+REPORTED_RANGES = 16
+
+
+class RangeSearch:
+    """A round asks each member once. Only the thread of the repair changes this, and any thread may read `reports`."""
+
+    def __init__(self) -> None:
+        self.reports: tuple[UnavailableReport, ...] = ()
+        self._served: set[UnknownRange] = set()
+        self._refused: dict[NodeId, set[UnknownRange]] = {}
+        self._with_invalid: set[NodeId] = set()
+        self._unusable: dict[bytes, UnknownRange] = {}
+        """By their digests, the files that were fetched in vain. Their members may not notice that for weeks."""
+
+    def note_offers(self, source: NodeId, offers: RangeOffers) -> None:
+        self._served |= offers.served
+        self._refused.setdefault(source, set()).update(offers.refused)
+        if any(unknown.cause is UnknownCause.INVALID for unknown in offers.helper.unknown):
+            self._with_invalid.add(source)
+
+    def note_unusable(self, file: DataFile, cause: UnknownCause) -> None:
+        self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause)
+
+    async def with_unusable(self, offer: RemoteHistory) -> RemoteHistory:
+        """An offer whose unknown ranges also have the files that were fetched in vain, as long as it has them."""
+        unknown = list(offer.unknown)
+        for digest, times in self._unusable.items():
+            listed = await offer.periods(times.database, last=times.first) if offer.database(times.database) else []
+            periods = await offer.periods_with_files(times.database, listed[-1:]) if listed else []
+            if any(file.digest == digest for period in periods for file in period.files):
+                unknown.append(times)
+        return replace(offer, unknown=tuple(unknown))
+
+    def may_serve_invalid(self, source: NodeId) -> bool:
+        """True if invalid files may be all that has kept a member from serving a range which nobody else serves."""
+        return source in self._with_invalid and bool(self.decayed_and_unserved(self._refused[source]))
+
+    def decayed_and_unserved(self, ranges: Iterable[UnknownRange]) -> list[UnknownRange]:
+        return [each for each in ranges if each.cause is UnknownCause.DECAYED and each not in self._served]
+
+    def end_round(self, member: DataGroupMember | None, others: Sequence[NodeId]) -> None:
+        """`member` is None while the replica is not in use."""
+        self.reports = () if member is None else tuple(islice(self._unavailable(member, others), REPORTED_RANGES))
+        self._served = set()
+        self._refused = {}
+        self._with_invalid = set()
+
+    def _unavailable(self, member: DataGroupMember, others: Sequence[NodeId]) -> Iterator[UnavailableReport]:
+        """A damaged range that a member serves is left out. It only waits, for example for room."""
+        store = member.store
+        for file in filter(None, map(store.data_file, sorted(store.damaged_paths))):
+            for unknown in store.history.damaged_ranges([file]) - self._served:
+                yield UnavailableReport(
+                    NodeId(member.group),
+                    unknown.database,
+                    unknown.first,
+                    unknown.last,
+                    path=f"{store.history.directory}/{file.directory_path}",
+                    is_invalid=unknown.cause is UnknownCause.INVALID,
+                    awaited=tuple(node for node in others if unknown not in self._refused.get(node, ())),
+                )
