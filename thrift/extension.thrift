@@ -496,6 +496,9 @@ service DataExtension extends cluster.TSDataService {
   /** From format 9 on: a page of the periods that a replica has now, for a comparison with another (payloads.md). */
   binary presentPeriods(1: cluster.Node header, 2: binary request)
 
+  /** From format 10 on: lists, describes or replaces the points in which a replica differs from others (payloads.md). */
+  binary dispute(1: binary request)
+
   /** From format 5 on: what the node's replica has committed, or had when it was dropped. */
   CommittedHistory committedHistory(1: cluster.Node header)
 
@@ -726,6 +729,8 @@ service ClientExtension extends rpc.TSIService {
   /** Since format 9. Passes a request of `listPeriods` on to the node of an offer. */
   binary backupPeriods(1: i64 sessionId, 2: i32 node, 3: binary request)
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
+  /** Since format 10. Passes a request of `dispute` on to a node. Only the main account may replace points. */
+  binary relayDispute(1: i64 sessionId, 2: i32 node, 3: binary request)
   void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
   /** Since format 5. Creates a live database and series in it, if they are missing. Returns those that get no alias. */

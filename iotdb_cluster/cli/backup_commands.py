@@ -89,7 +89,7 @@ def backup(
         return
     began = datetime.now(UTC)
     with ExitStack() as stack:
-        calls = None if from_dir else stack.enter_context(_administrator(node, user, password))
+        calls = None if from_dir else stack.enter_context(administrator_calls(node, user, password))
         bar = stack.enter_context(ProgressBar())
         stopped = StoppedNodes(from_dir, stack.enter_context(scratch_disk()), bar.say) if from_dir else None
         archive = stack.enter_context(open_archive(dest, to_write=True, decoded_max_mb=decoded_max_mb))
@@ -217,7 +217,7 @@ def restore(
         raise CommandRefused("--path, --start, --end, --time-zone, --overwrite and --dry-run need --merge")
     with ExitStack() as stack:
         archive = stack.enter_context(open_archive(source, to_write=False, decoded_max_mb=decoded_max_mb))
-        calls = stack.enter_context(_administrator(node, user, password))
+        calls = stack.enter_context(administrator_calls(node, user, password))
         bar = stack.enter_context(ProgressBar())
         name = archive.chosen(at)
         task = [state_of(calls).cluster_id.hex(), *sorted(databases or ()), as_ or ""]
@@ -342,7 +342,7 @@ def publish(
     It is DEST/DATABASE/date=YYYY-MM-DD/data.parquet. Later runs replace only the days that have changed.
     """
     with (
-        _administrator(node, user, password) as calls,
+        administrator_calls(node, user, password) as calls,
         open_place(dest, "a published copy", (RECORDS,), to_write=True) as place,
         scratch_disk() as scratch,
         ProgressBar() as bar,
@@ -381,7 +381,7 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 
 
 @contextmanager
-def _administrator(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
+def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
     logged_in(node, user, password, needs_quorum=True).close()
     try:
         nodes = client_nodes(node)

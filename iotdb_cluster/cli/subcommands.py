@@ -96,6 +96,9 @@ _GROUPS = {
         "rejoin": Subcommand(
             Kind.LOCAL, "node_commands:rejoin", "Join as a new node: after damage, a rollback, or for a zone."
         ),
+        "resolve": Subcommand(
+            Kind.CLIENT, "resolve_command:resolve", "Show where replicas differ, and take the side you choose."
+        ),
         "reset-password": Subcommand(
             Kind.CLIENT, "cluster_commands:reset_password", "Replace a lost password of root by a random one."
         ),

@@ -107,7 +107,7 @@ def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both(mo
     member.store.apply(member.applied, InsertPlan(2 * DAY_MS, DEVICES[0], ("v",), ("'flipped in memory'",)))
     scene.write_days(1)
     scene.sql("FLUSH")
-    operator.watch_until(lambda found: f"Only {node.host}" in operator.messages)
+    operator.watch_until(lambda found: f"disagrees with {node.host}" in operator.messages)
     assert {"replicas_differ"} == operator.faults_seen
     assert f"different points of {DATABASE}" in operator.messages
 

@@ -200,7 +200,7 @@ async def _exact_checksums(
 def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: Span) -> Checksum | None:
     """None if the range has rows in memory, or if its files cannot be read now, or not soon enough."""
     history, path = member.store.history, present.owner.path
-    if any(first <= span.last and span.first <= last for first, last in present.memory_spans()):
+    if present.has_rows_in_memory(span.first, span.last):
         return None
     checksums = history.checksums_of(path, present.widened)
     periods = present.periods_within(span.first, span.last)

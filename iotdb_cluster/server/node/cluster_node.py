@@ -178,7 +178,15 @@ class ClusterNode:
         writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._controllers.loop.reachability
         return ClusterPorts(
-            node, self, self.introductions, self.offered_files, writes, self.peers, reachability, self._creations
+            node,
+            self,
+            self.introductions,
+            self.offered_files,
+            writes,
+            self.peers,
+            reachability,
+            self._creations,
+            self._controllers.disputes,
         )
 
     @property

@@ -12,6 +12,7 @@ from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.readiness import Readiness
+from iotdb_cluster.cluster.controllers.repairs.dispute_requests import DisputeRequests
 from iotdb_cluster.cluster.controllers.repairs.repair import RepairController
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
@@ -93,6 +94,7 @@ class Controllers:
             removed,
         )
         self.agreed_clock = AgreedClock(context, cluster)
+        self.disputes = DisputeRequests(groups, self.repairs.replace_ranges, self.maker.hooks.receiver.reports)
         self.replicas: ReplicaController = ReplicaController(*shared, self.maker, self.repairs.is_damaged)
         self.loop = ControlLoop(
             *shared, self.replicas, self.copies, moves, readers, offered_files, introductions, series_room

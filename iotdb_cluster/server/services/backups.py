@@ -1,10 +1,11 @@
-"""The calls of `iotdb-cluster backup`, `restore` and `publish`.
+"""The calls of `iotdb-cluster backup`, `restore`, `publish` and `resolve`.
 
-The privilege BACKUP allows those that read. Only the main account may restore.
+The privilege BACKUP allows those that read. Only the main account may restore, or choose a side.
 The called node passes them on to the members of the data groups, so the command needs only one client port.
 """
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import cast
@@ -36,8 +37,11 @@ from iotdb_cluster.errors import (
     RequestError,
     Unsupported,
 )
+from iotdb_cluster.protocol.payloads.disputes import Action, DisputeRequest, RelayedResponse
+from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.plans import decode_plan, target_of
 from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.requests.audit import audited
@@ -54,6 +58,8 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, No
 from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
 
 _Step = BackupStep | RulesAdded | IncompleteRangesChanged
+
+_AUDITED_ACTIONS = {Action.VALUES: "ShowDispute", Action.TAKE: "ResolveDispute"}
 
 
 class FilesUnavailable(NoLeader):
@@ -157,6 +163,23 @@ class BackupService:
         node = self._offering_node(identifier)
         left_ms = deadline.left_ms(context.clock.now_ms())
         return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
+
+    async def relay_dispute(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
+        """Pass a request of `iotdb-cluster resolve` on to a node. Values and choices go into the audit log."""
+        asked = decode_message(DisputeRequest, request)
+        deadline = self._admitted(session, restores=asked.action in (Action.COMPARE, Action.TAKE))
+        self._node.cluster.ready_state().require(Feature.DISPUTE_VERDICTS)
+        action = _AUDITED_ACTIONS.get(asked.action)
+        details = f"{asked} at node {identifier}"
+        try:
+            with nullcontext() if action is None else audited(action, details, session.user, session.login.address):
+                if identifier == self._context.me.identifier:
+                    body = encode_record(await self._parts.disputes.respond(asked, deadline))
+                else:
+                    body = await self._parts.peers.dispute(self._offering_node(identifier), request)
+        except RequestError as error:
+            return encode_record(RelayedResponse(failure=error.message or str(error)))
+        return encode_record(RelayedResponse(body))
 
     def _offering_node(self, identifier: int) -> Node:
         node = self._context.address_book.find(NodeId(identifier))

@@ -100,6 +100,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "offerStore": Method(service.offer_store, NODE),
         "listPeriods": Method(service.list_periods, NODE),
         "presentPeriods": Method(service.present_periods, NODE),
+        "dispute": Method(service.dispute, NODE),
         "pullMove": Method(service.pull_move, NODE),
         "committedHistory": Method(service.committed_history, NODE),
         "nearlyFull": Method(service.nearly_full, NODE),
@@ -184,6 +185,7 @@ def client_service(
         "backupPeriods": Method(backups.list_periods, SESSION),
         "backupRead": Method(backups.read, SESSION),
         "backupStep": Method(backups.log_step, SESSION),
+        "relayDispute": Method(backups.relay_dispute, SESSION),
         "restorePlans": Method(backups.restore, SESSION),
         "mergeSchema": Method(backups.merge_schema, SESSION),
     }

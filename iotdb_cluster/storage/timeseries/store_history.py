@@ -68,6 +68,10 @@ class PresentDatabase:
         is_widened = self.widened.of_device != earlier.widened.of_device
         return is_same and self.next_deletion == earlier.next_deletion and not is_widened
 
+    def has_rows_in_memory(self, first: int, last: int) -> bool:
+        """True if one of `memory_spans` reaches into a time range."""
+        return any(since <= last and first <= until for since, until in self.memory_spans())
+
     def memory_spans(self) -> list[Span]:
         """Ascending spans with all times in memory. They leave out the longest gaps, so late rows hide little."""
         of_parts = [part.rows.times if isinstance(part, MemoryBlock) else part.times for part in self.memory]

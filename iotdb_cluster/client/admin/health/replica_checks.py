@@ -1,17 +1,15 @@
 """Replicas that have other points than they must have."""
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_group
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.dates.datetimes import time_text
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.report import DifferenceReport, Report
-
-_SAVE = "save its replica with 'iotdb-cluster backup DESTINATION --from-dir DATA_DIR'"
 
 
 def replicas_differ(survey: Survey) -> Iterator[Finding]:
@@ -20,30 +18,28 @@ def replicas_differ(survey: Survey) -> Iterator[Finding]:
         for difference in report.differences:
             found.setdefault((difference.header, difference.database), []).append((report, difference))
     for (header, database), reported in sorted(found.items()):
-        report, difference = reported[0]
-        here, there = (survey.addresses_of([node]) for node in (report.node.identifier, difference.peer))
-        first = _time_text(min(each.first for _, each in reported), report)
-        last = _time_text(max(each.last for _, each in reported), report)
+        first = _time_text(min(each.first for _, each in reported), survey.newest)
+        last = _time_text(max(each.last for _, each in reported), survey.newest)
         yield about_group(
             header,
-            f"has replicas with different points of {database} between {first} and {last}: {here} has "
-            f"{difference.own_points} points where they differ, and {there} has {difference.peer_points}. The result "
-            f"of a query depends on the node. {_remedy(survey, reported)} Check the memory and disk of that machine.",
+            f"has replicas with different points of {database or 'a database'}, somewhere between {first} and {last}. "
+            f"{_sides(survey, reported)} A query may give a wrong result until you choose a side. {_remedy(survey)}",
         )
 
 
-def _remedy(survey: Survey, reported: Sequence[tuple[Report, DifferenceReport]]) -> str:
-    """A replica is outvoted if it differs from at least two others, and these do not differ from each other."""
-    pairs = {frozenset((report.node.identifier, difference.peer)) for report, difference in reported}
-    node, count = Counter(node for pair in pairs for node in sorted(pair)).most_common(1)[0]
-    if count == len(pairs) > 1:
-        return (
-            f"Only {survey.addresses_of([node])} differs from the others. Stop it, {_SAVE}, and run "
-            "'iotdb-cluster rejoin' there."
-        )
+def _sides(survey: Survey, reported: Sequence[tuple[Report, DifferenceReport]]) -> str:
+    outvoted = sorted({report.node.identifier for report, difference in reported if difference.is_outvoted})
+    if outvoted:
+        return f"A majority disagrees with {survey.addresses_of(outvoted)}, so nobody copies these points from there."
+    nodes = {node for report, difference in reported for node in (report.node.identifier, difference.peer)}
+    return f"The nodes {survey.addresses_of(sorted(nodes))} have found no majority for one side."
+
+
+def _remedy(survey: Survey) -> str:
+    run = "Run" if supports(survey.format, Feature.DISPUTE_VERDICTS) else "Finish the upgrade, and run"
     return (
-        f"No majority shows which one is right. Stop one node at a time, {_SAVE}, and start it again. Then compare the "
-        "backups, and run 'iotdb-cluster rejoin' on the node that is wrong."
+        f"{run} 'iotdb-cluster resolve', which shows the values that differ. "
+        "Then check the memory and disk of the machine that was wrong."
     )
 
 

@@ -247,6 +247,11 @@ class PeerCalls:
         page: bytes = await self.transport.call(of, Port.DATA, "presentPeriods", arguments, timeout_ms)
         return page
 
+    async def dispute(self, node: Node, request: bytes) -> bytes:
+        timeout_ms = self._settings.connection_time_out_ms
+        response: bytes = await self.transport.call(node, Port.DATA, "dispute", (request,), timeout_ms)
+        return response
+
     async def pull_move(
         self,
         source: Node,

@@ -12,6 +12,7 @@ from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.cluster.replication.waiting import NotLeader
 from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, encode_batch
+from iotdb_cluster.protocol.payloads.disputes import DisputeRequest
 from iotdb_cluster.protocol.payloads.filters import decode_filter
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
@@ -129,6 +130,10 @@ class DataService(RaftService):
     async def present_periods(self, header: structs.Node, request: bytes, caller: Caller) -> bytes:
         asked = decode_message(PresentRequest, request)
         return encode_record(await present_page(self._member_here(header), asked, self._read_deadline()))
+
+    async def dispute(self, request: bytes, caller: Caller) -> bytes:
+        asked = decode_message(DisputeRequest, request)
+        return encode_record(await self._parts.disputes.respond(asked, self._read_deadline()))
 
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, is_paged: bool | None, caller: Caller

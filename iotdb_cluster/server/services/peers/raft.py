@@ -10,6 +10,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.controllers.repairs.dispute_requests import DisputeRequests
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.planning import check_target
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
@@ -84,6 +85,7 @@ class ClusterPorts:
     peers: PeerCalls
     reachability: Reachability
     creations: CreationIndexes
+    disputes: DisputeRequests
 
 
 class RaftService:

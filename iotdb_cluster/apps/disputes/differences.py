@@ -1,0 +1,134 @@
+"""Finds the series and values in which replicas differ, without fetching the points that are equal.
+
+Each replica sends a digest of each series, in the order of the devices. The time range of a series whose digests differ
+is halved until its values fit into a response. So memory holds one page of each replica, however large the range is.
+"""
+
+import heapq
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby, islice
+
+from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.disputes import (
+    LISTED_VALUES,
+    Action,
+    DigestPage,
+    DisputeRequest,
+    ListedValue,
+    ValuePage,
+)
+from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.pipes import DigestTable, RangeDigest, SeriesKey, add_digests, times_of
+
+
+@dataclass(frozen=True, slots=True)
+class DifferingPoint:
+    time: int
+    values: Mapping[int, ListedValue | None]
+    """By node. None if its replica has no point at this time."""
+
+
+@dataclass(frozen=True, slots=True)
+class DifferingSeries:
+    path: str
+    counts: Mapping[int, int]
+    """For each node, all points of the series in the disputed range."""
+    points: Sequence[DifferingPoint]
+    """The oldest ones."""
+    has_more: bool
+
+
+class DifferenceSearch:
+    """Compares the responding replicas of one dispute, while writes go on. Its methods raise `ReplicaFailed`."""
+
+    def __init__(self, replicas: Replicas, dispute: Dispute, progress: Progress) -> None:
+        self._replicas = replicas
+        self._dispute = dispute
+        self._progress = progress
+        self._nodes = replicas.responding(dispute)
+
+    def series(self, point_limit: int) -> Iterator[DifferingSeries]:
+        """The series that differ, each with at most so many points. It reads only as far as the caller takes them."""
+        request = self._dispute.request(Action.DIGESTS)
+        for (device, measurement), digests in self._differing_digests(request):
+            of_series = replace(request, device=device, measurement=measurement)
+            points = list(islice(self._points(of_series), point_limit + 1))
+            if points:
+                counts = {node: digests[node].points if node in digests else 0 for node in self._nodes}
+                path = series_path(device, measurement)
+                yield DifferingSeries(path, counts, points[:point_limit], has_more=len(points) > point_limit)
+
+    def _points(self, request: DisputeRequest) -> Iterator[DifferingPoint]:
+        for _, digests in self._differing_digests(request):
+            first, last = times_of(list(digests.values()))
+            are_few = all(digest.points <= LISTED_VALUES for digest in digests.values())
+            points = self._listed_points(replace(request, action=Action.VALUES)) if are_few else None
+            if points is not None:
+                yield from points
+            elif request.first <= first < last <= request.last:
+                middle = (first + last) // 2
+                yield from self._points(replace(request, first=first, last=middle))
+                yield from self._points(replace(request, first=middle + 1, last=last))
+
+    def _listed_points(self, request: DisputeRequest) -> list[DifferingPoint] | None:
+        """None if the points have become too many for a response.
+
+        The replicas respond one after the other, so a write or an expiry in between looks like a difference. But each
+        has applied all that was committed before its request. So such a point has changed at a second look.
+        """
+        looks: list[list[DifferingPoint]] = []
+        for _ in range(2):
+            pages = {node: self._replicas.ask(node, request, ValuePage) for node in self._nodes}
+            if any(page.has_more for page in pages.values()):
+                return None
+            looks.append(list(_differing_points(pages)))
+        return [point for point in looks[0] if point in looks[1]]
+
+    def _differing_digests(self, request: DisputeRequest) -> Iterator[tuple[SeriesKey, dict[int, RangeDigest]]]:
+        """Each series that differs, with the digests of the nodes that have points of it."""
+        streams = [self._digests(node, request) for node in self._nodes]
+        for key, with_nodes in groupby(heapq.merge(*streams), key=lambda pair: pair[0].key):
+            digests = {node: digest for digest, node in with_nodes}
+            if len({digests.get(node) for node in self._nodes}) > 1:
+                yield key, digests
+
+    def _digests(self, node: int, request: DisputeRequest) -> Iterator[tuple[RangeDigest, int]]:
+        """One digest for each series, sorted. Each replica ends its pages at other rows."""
+        parts = (listed.digest() for page in self._pages(node, request) for listed in page.digests)
+        for _, of_device in groupby(parts, key=lambda digest: digest.device):
+            totals = DigestTable()
+            for digest in of_device:
+                add_digests(totals, [digest])
+            yield from ((totals[key], node) for key in sorted(totals))
+
+    def _pages(self, node: int, request: DisputeRequest) -> Iterator[DigestPage]:
+        shows_progress = node == self._nodes[0] and not request.device
+        devices_left: int | None = None
+        while True:
+            page = self._replicas.ask(node, request, DigestPage)
+            if shows_progress:
+                self._show_progress(devices_left, page.devices_left)
+                devices_left = page.devices_left
+            yield page
+            if not page.resume.device:
+                return
+            if (page.resume.device, page.resume.time) <= (request.resume.device, request.resume.time):
+                raise MalformedInput(f"the pages of {self._replicas.address_of(node)} do not advance")
+            request = replace(request, resume=page.resume)
+
+    def _show_progress(self, devices_before: int | None, devices_left: int) -> None:
+        if devices_before is None:
+            self._progress.begin(f"comparing {self._dispute.database}", devices_left)
+        else:
+            self._progress.advance(devices_before - devices_left)
+
+
+def _differing_points(pages: Mapping[int, ValuePage]) -> Iterator[DifferingPoint]:
+    by_time = {node: {value.time: value for value in page.values} for node, page in pages.items()}
+    for time in sorted(set[int]().union(*by_time.values())):
+        values = {node: own.get(time) for node, own in by_time.items()}
+        if len(set(values.values())) > 1:
+            yield DifferingPoint(time, values)

@@ -1,0 +1,107 @@
+"""Asks single nodes about their replicas, through the client port of any node."""
+
+import zlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TypeVar
+
+from iotdb_cluster.apps.backup.sources import Calls, state_of
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.protocol.payloads.disputes import (
+    Action,
+    DisputeListing,
+    DisputeRequest,
+    ListedDifference,
+    RelayedResponse,
+)
+from iotdb_cluster.protocol.payloads.periods import decode_message
+from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import NodeId, address_text
+from iotdb_cluster.types.periods import overlapping_sets
+
+R = TypeVar("R")
+
+
+class ReplicaFailed(CommandRefused):
+    """A node does not respond, or its replica cannot serve the request now."""
+
+
+@dataclass(frozen=True, slots=True)
+class Dispute:
+    """A time range of a database in which the replicas of a data group differ."""
+
+    group: int
+    database: str
+    first: int
+    last: int
+    voters: tuple[int, ...]
+    outvoted: frozenset[int]
+
+    @property
+    def name(self) -> str:
+        """It leaves out the last time, which advances while the partition is being written."""
+        return f"{zlib.crc32(f'{self.group} {self.database} {self.first}'.encode()):08x}"
+
+    def request(self, action: Action) -> DisputeRequest:
+        return DisputeRequest(action, self.group, self.database, self.first, self.last)
+
+
+class Replicas:
+    def __init__(self, calls: Calls) -> None:
+        self.calls = calls
+        self.state = state_of(calls)
+        if not supports(self.state.format, Feature.DISPUTE_VERDICTS):
+            raise CommandRefused(
+                "a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')"
+            )
+        self.silent: dict[int, str] = {}
+        """The nodes that have failed their latest request for a listing, each with the reason."""
+
+    def address_of(self, identifier: int) -> str:
+        node = self.state.node(NodeId(identifier))
+        return f"node {identifier}" if node is None else address_text(node.meta_address)
+
+    def ask(self, node: int, request: DisputeRequest, response_class: type[R]) -> R:
+        """Raise `ReplicaFailed`."""
+        response = decode_message(RelayedResponse, self.calls.call("relayDispute", node, encode_record(request)))
+        if response.failure:
+            raise ReplicaFailed(f"{self.address_of(node)} cannot take part: {response.failure}")
+        return decode_message(response_class, response.body)
+
+    def listings(self, nodes: Iterable[int], request: DisputeRequest) -> dict[int, DisputeListing]:
+        """The listings of those of these nodes that respond."""
+        listings: dict[int, DisputeListing] = {}
+        for node in nodes:
+            try:
+                listings[node] = self.ask(node, request, DisputeListing)
+                self.silent.pop(node, None)
+            except ReplicaFailed as failure:
+                self.silent[node] = str(failure)
+        return listings
+
+    def disputes(self) -> list[Dispute]:
+        """All that the responding nodes know, by database, group and time."""
+        nodes = [node.identifier for node in self.state.nodes]
+        return _disputes_in(self.listings(nodes, DisputeRequest(Action.LIST)))
+
+    def responding(self, dispute: Dispute) -> list[int]:
+        return [node for node in dispute.voters if node not in self.silent]
+
+
+def _disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
+    """Each pair of replicas has other borders. Differences whose times overlap are one dispute."""
+    voters: dict[int, set[int]] = {}
+    differences: dict[tuple[str, int], list[tuple[ListedDifference, int]]] = {}
+    for node, listing in listings.items():
+        for replica in listing.replicas:
+            voters.setdefault(replica.group, set()).update(replica.voters)
+            for difference in replica.differences:
+                differences.setdefault((difference.database, replica.group), []).append((difference, node))
+    disputes: list[Dispute] = []
+    for (database, group), with_nodes in sorted(differences.items()):
+        with_nodes.sort(key=lambda pair: pair[0].first)
+        for first, last, members in overlapping_sets(with_nodes, lambda pair: (pair[0].first, pair[0].last)):
+            outvoted = frozenset(node for difference, node in members if difference.is_outvoted)
+            disputes.append(Dispute(group, database, first, last, tuple(sorted(voters[group])), outvoted))
+    return disputes

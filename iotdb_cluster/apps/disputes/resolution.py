@@ -1,0 +1,114 @@
+"""Gives all replicas of a disputed range the points of the one that a person has chosen.
+
+No node remembers the choice. Each replacement is atomic, and the dispute stays until the replicas are found equal. So
+after any interruption, the same command goes on with the replicas that still differ.
+"""
+
+from dataclasses import replace
+
+from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.protocol.payloads.disputes import Action, DisputeListing, DisputeRequest, ListedReplica
+
+POLL_S = 1.0
+
+RETRY_S = 2.0
+
+
+class Resolution:
+    """Nodes that did not respond at the start are left out. It waits for those that fail later, up to `timeout_s`."""
+
+    def __init__(self, replicas: Replicas, dispute: Dispute, chosen: int, progress: Progress, timeout_s: float) -> None:
+        """Raise `CommandRefused` if the chosen node cannot serve."""
+        if chosen not in dispute.voters:
+            raise CommandRefused(
+                f"{replicas.address_of(chosen)} has no replica of dispute {dispute.name}: "
+                f"choose one of {', '.join(map(replicas.address_of, dispute.voters))}"
+            )
+        if chosen in replicas.silent:
+            raise CommandRefused(f"{replicas.silent[chosen]}. Start that node, or choose another one")
+        self._replicas = replicas
+        self._dispute = dispute
+        self._chosen = chosen
+        self._progress = progress
+        self._left_s = timeout_s
+        self._nodes = replicas.responding(dispute)
+        self._replaced: list[int] = []
+
+    def run(self) -> list[int]:
+        """Return the nodes whose points were replaced, once comparisons find no difference in the range any more."""
+        said: set[str] = set()
+        while True:
+            try:
+                if self._is_settled_after_round():
+                    return self._replaced
+            except ReplicaFailed as failure:
+                if str(failure) not in said:
+                    said.add(str(failure))
+                    self._progress.say(f"{failure}; trying again")
+                self._wait(RETRY_S, str(failure))
+
+    def _is_settled_after_round(self) -> bool:
+        pairs = self._differing_pairs()
+        if not pairs:
+            return True
+        others = {node for pair in pairs if self._chosen in pair for node in pair} - {self._chosen, *self._replaced}
+        if not others:
+            self._wait(RETRY_S, "the replicas were not found equal yet")
+        # A replica is closed for a moment, so the group keeps its majority only if they take turns.
+        for node in sorted(others):
+            self._replace_at(node)
+            self._replaced.append(node)
+        return False
+
+    def _differing_pairs(self) -> list[tuple[int, int]]:
+        """Let each replica compare itself now."""
+        dispute = self._dispute
+        self._progress.begin("comparing the replicas", len(self._nodes))
+        for node in self._nodes:
+            self._replicas.ask(node, dispute.request(Action.COMPARE), DisputeListing)
+        return [
+            (node, difference.peer)
+            for node in self._nodes
+            for difference in self._after_comparison(node).differences
+            if difference.database == dispute.database and difference.peer in self._nodes
+            if difference.first <= dispute.last and dispute.first <= difference.last
+        ]
+
+    def _after_comparison(self, node: int) -> ListedReplica:
+        while True:
+            for replica in self._listing(node).replicas:
+                if replica.group == self._dispute.group and not replica.awaits_comparison:
+                    self._progress.advance(1)
+                    return replica
+            self._wait(POLL_S, f"{self._replicas.address_of(node)} has not compared its replica yet")
+
+    def _replace_at(self, node: int) -> None:
+        address = self._replicas.address_of(node)
+        request = replace(self._dispute.request(Action.TAKE), source=self._chosen)
+        listing = self._replicas.ask(node, request, DisputeListing)
+        while True:
+            replacement = next((each for each in listing.replacements if each.request == request), None)
+            if replacement is None:
+                raise ReplicaFailed(f"{address} has restarted")
+            if replacement.failure:
+                raise ReplicaFailed(f"{address} has not replaced its points: {replacement.failure}")
+            if replacement.has_ended:
+                return
+            self._progress.begin(f"copying to {address}", replacement.total_bytes)
+            self._progress.advance(replacement.copied_bytes)
+            self._wait(POLL_S, f"{address} is still copying")
+            listing = self._listing(node)
+
+    def _listing(self, node: int) -> DisputeListing:
+        return self._replicas.ask(node, DisputeRequest(Action.LIST), DisputeListing)
+
+    def _wait(self, seconds: float, reason: str) -> None:
+        if self._left_s <= 0:
+            raise CommandRefused(
+                f"dispute {self._dispute.name} has not ended in time: {reason}. "
+                "Look at 'iotdb-cluster status', and run this command again"
+            )
+        self._left_s -= seconds
+        self._replicas.calls.pause(seconds)

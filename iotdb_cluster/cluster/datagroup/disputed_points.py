@@ -1,0 +1,111 @@
+"""Describes the points that one replica has in a time range, so that a person can see where replicas differ.
+
+It reads as a query does, and keeps no state between requests. Each response takes bounded time and memory.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from iotdb_cluster.protocol.payloads.disputes import (
+    LISTED_VALUES,
+    DigestPage,
+    DisputeRequest,
+    ListedDigest,
+    ListedValue,
+    Position,
+    ValuePage,
+)
+from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.storage.columns.checksums import bits_of_values, digests_of
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.pipes import DigestTable, add_digests
+
+SCAN_LIMITS = PageLimits(cells=1 << 17, text_bytes=8 * MIB)
+SCAN_DEVICES = 1_024
+
+PAGE_SCANS = 64
+PAGE_SERIES = 16_384
+"""A page of digests ends after so many scans, or with the scan that reaches so many series."""
+
+SHOWN_CHARACTERS = 60
+
+
+def digest_page(store: GroupStore, request: DisputeRequest) -> DigestPage:
+    devices = [request.device] if request.device else _devices_from(store, request.database, request.resume.device)
+    cursor = _Cursor(store, request, devices)
+    totals = DigestTable()
+    for _ in range(PAGE_SCANS):
+        if not cursor.devices_left or len(totals) >= PAGE_SERIES:
+            break
+        add_digests(totals, list(digests_of(cursor.next_rows(), by_series=True)))
+    digests = tuple(ListedDigest.of(totals[key]) for key in sorted(totals))
+    return DigestPage(digests, cursor.position, cursor.devices_left)
+
+
+def value_page(store: GroupStore, request: DisputeRequest) -> ValuePage:
+    cursor = _Cursor(store, request, [request.device])
+    values: list[ListedValue] = []
+    while cursor.devices_left and len(values) <= LISTED_VALUES:
+        values += _first_values(cursor.next_rows(), LISTED_VALUES + 1)
+    return ValuePage(tuple(values[:LISTED_VALUES]), has_more=len(values) > LISTED_VALUES)
+
+
+def _devices_from(store: GroupStore, database: str, least: str) -> list[str]:
+    listing = Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
+    return sorted({row.path for row in store.listed(database, listing) if row.path >= least})
+
+
+class _Cursor:
+    """The requested rows of some sorted devices that were not read yet."""
+
+    def __init__(self, store: GroupStore, request: DisputeRequest, devices: Sequence[str]) -> None:
+        self._store = store
+        self._request = request
+        self._devices = devices
+        self._at = 0
+        self._resume = request.resume.time if request.resume.device in devices[:1] else None
+
+    @property
+    def devices_left(self) -> int:
+        return len(self._devices) - self._at
+
+    @property
+    def position(self) -> Position:
+        if not self.devices_left:
+            return Position()
+        return Position(self._devices[self._at], self._request.first if self._resume is None else self._resume)
+
+    def next_rows(self) -> DeviceRows:
+        request = self._request
+        devices = tuple(self._devices[self._at : self._at + SCAN_DEVICES])
+        names = frozenset([request.measurement]) if request.device else None
+        scan = DeviceScan(devices, names, request.first, request.last, RowChoice.WITH_VALUES, self._resume)
+        page = self._store.scanner(scan, lambda: None).page(SCAN_LIMITS)
+        self._resume = page.resume
+        self._at += len(page.counts) if page.resume is None else len(page.counts) - 1
+        filled = np.flatnonzero(page.counts)
+        ends = np.cumsum(page.counts[filled], dtype=ENDS)
+        return DeviceRows(tuple([devices[at] for at in filled.tolist()]), ends, page.times, page.columns)
+
+
+def _first_values(rows: DeviceRows, count: int) -> Iterator[ListedValue]:
+    """The rows are those of one series, so each of them has a value."""
+    for (_, data_type), column in rows.columns.items():
+        values = column.values[:count]
+        all_bits = bits_of_values(values, data_type).tolist()
+        for time, value, bits in zip(rows.times[:count].tolist(), values, all_bits, strict=True):
+            yield ListedValue(time, _text_of(value), f"{data_type.name} {bits:x}")
+
+
+def _text_of(value: object) -> str:
+    if not isinstance(value, bytes):
+        return str(value).lower()
+    text = value.decode(errors="replace")
+    # `repr` escapes control characters, which a terminal would carry out.
+    return repr(text[:SHOWN_CHARACTERS]) + ("..." if len(text) > SHOWN_CHARACTERS else "")

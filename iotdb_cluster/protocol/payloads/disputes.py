@@ -1,0 +1,140 @@
+"""The messages of `iotdb-cluster resolve`, from format 10 on (docs/internals/wire/payloads.md, "Disputes")."""
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated
+
+from iotdb_cluster.types.pipes import RangeDigest
+
+LISTED_VALUES = 256
+"""A `ValuePage` has at most so many values."""
+
+_MODULUS = 1 << 64
+
+
+class Action(IntEnum):
+    LIST = 1
+    """The response is a `DisputeListing`."""
+    DIGESTS = 2
+    """The response is a `DigestPage`."""
+    VALUES = 3
+    """The response is a `ValuePage`."""
+    COMPARE = 4
+    """The replica compares itself with the others soon. The response is a `DisputeListing`."""
+    TAKE = 5
+    """The replica begins to replace the time range by that of `source`. The response is a `DisputeListing`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """A place in the rows of a database, which are ordered by device and time."""
+
+    device: Annotated[str, 1] = ""
+    time: Annotated[int, 2] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class DisputeRequest:
+    """All actions but `LIST` concern a time range of a database in one data group."""
+
+    action: Annotated[Action, 1]
+    group: Annotated[int, 2] = 0
+    database: Annotated[str, 3] = ""
+    first: Annotated[int, 4] = 0
+    last: Annotated[int, 5] = 0
+    device: Annotated[str, 6] = ""
+    measurement: Annotated[str, 7] = ""
+    """Both are empty for all series."""
+    resume: Annotated[Position, 8] = Position()
+    source: Annotated[int, 9] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class RelayedResponse:
+    """What a node has responded, or why it has not. The failure of one node must not look like that of the relay."""
+
+    body: Annotated[bytes, 1] = b""
+    failure: Annotated[str, 2] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ListedDifference:
+    database: Annotated[str, 1]
+    peer: Annotated[int, 2]
+    first: Annotated[int, 3]
+    last: Annotated[int, 4]
+    is_outvoted: Annotated[bool, 5]
+    """The replica that lists the difference is outvoted there."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListedReplica:
+    group: Annotated[int, 1]
+    voters: Annotated[tuple[int, ...], 2]
+    differences: Annotated[tuple[ListedDifference, ...], 3]
+    awaits_comparison: Annotated[bool, 4]
+
+
+@dataclass(frozen=True, slots=True)
+class ListedReplacement:
+    """The latest `TAKE` of a group since the node has started."""
+
+    request: Annotated[DisputeRequest, 1]
+    has_ended: Annotated[bool, 2]
+    failure: Annotated[str, 3] = ""
+    total_bytes: Annotated[int, 4] = 0
+    copied_bytes: Annotated[int, 5] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class DisputeListing:
+    """The open replicas of a node."""
+
+    replicas: Annotated[tuple[ListedReplica, ...], 1]
+    replacements: Annotated[tuple[ListedReplacement, ...], 2] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ListedDigest:
+    device: Annotated[str, 1]
+    measurement: Annotated[str, 2]
+    points: Annotated[int, 3]
+    checksum: Annotated[int, 4]
+    """Its 64 bits as a signed number."""
+    first: Annotated[int, 5]
+    last: Annotated[int, 6]
+
+    @classmethod
+    def of(cls, digest: RangeDigest) -> "ListedDigest":
+        signed = digest.checksum - _MODULUS if 2 * digest.checksum >= _MODULUS else digest.checksum
+        return cls(digest.device, digest.name, digest.points, signed, digest.first, digest.last)
+
+    def digest(self) -> RangeDigest:
+        return RangeDigest(self.device, self.measurement, self.points, self.checksum % _MODULUS, self.first, self.last)
+
+
+@dataclass(frozen=True, slots=True)
+class DigestPage:
+    """A digest for each series, sorted. The last device may have further points on the next page."""
+
+    digests: Annotated[tuple[ListedDigest, ...], 1]
+    resume: Annotated[Position, 2] = Position()
+    """Its device is empty on the last page."""
+    devices_left: Annotated[int, 3] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ListedValue:
+    time: Annotated[int, 1]
+    text: Annotated[str, 2]
+    """The value for a person. A long string is cut."""
+    bits: Annotated[str, 3]
+    """The type and the bits of the value, or a hash of a string. They tell values with equal texts apart."""
+
+
+@dataclass(frozen=True, slots=True)
+class ValuePage:
+    """The first points of one series."""
+
+    values: Annotated[tuple[ListedValue, ...], 1]
+    has_more: Annotated[bool, 2]
