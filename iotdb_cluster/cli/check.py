@@ -26,21 +26,25 @@ from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     Miswritten,
 )
-from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, advice_after_setting_aside, rescue_advice, set_aside_advice
+from iotdb_cluster.types.damage import (
+    DATA_FILE_SUFFIX,
+    REWRITE_ADVICE,
+    advice_after_setting_aside,
+    rescue_advice,
+    set_aside_advice,
+)
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 from iotdb_cluster.types.precision import Precision
 
 Logs = dict[GroupId, RecoveredGroup]
 
-_REPAIRED_BY_OTHERS = "other nodes have its points; start the node, and it is repaired"
-_REWRITE = (
-    "stop the writers of the database, make a backup, and try 'iotdb-cluster restore BACKUP --database PATH --as "
-    "NEW_PATH --skip-damaged', which writes new files"
+_REPAIRED_BY_OTHERS = (
+    "start the node, and it is repaired from the other replicas. If none has these points, 'status' says what to do"
 )
 _REPAIRED_IF_OTHERS_ARE_RIGHT = (
     "start the node. It is repaired if another replica has valid files. "
-    f"If 'status' goes on showing the damage, {_REWRITE}"
+    f"If 'status' goes on showing the damage, {REWRITE_ADVICE}"
 )
 
 
@@ -124,7 +128,7 @@ def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
     if all(path.startswith("data/") for path in paths) and _has_replicas(directory):
         return _REPAIRED_IF_OTHERS_ARE_RIGHT if miswritten else _REPAIRED_BY_OTHERS
     if sum(finding.has_rows for finding in miswritten) == len(paths):
-        return f"start the node. All rows can be read, so {_REWRITE}"
+        return f"start the node. All rows can be read, so {REWRITE_ADVICE}"
     return (set_aside_advice if _is_only_in_data_files(findings) else rescue_advice)(str(directory))
 
 
@@ -147,17 +151,24 @@ def _is_only_in_data_files(findings: Sequence[Finding]) -> bool:
     return all(finding.path.endswith(DATA_FILE_SUFFIX) for finding in findings if finding.is_damage)
 
 
-def set_damaged_aside(directory: Path, findings: Sequence[Finding]) -> list[str]:
-    """Let a node start without its damaged data files, and describe the loss. `findings` are those of `check_node`.
+def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Sequence[str] = ()) -> list[str]:
+    """Let a node go on without its damaged data files, and describe the loss. `findings` are those of `check_node`.
 
-    Raises `CommandRefused` if other nodes have the points. It changes nothing if the node would not start anyway.
+    Raises `CommandRefused` if other nodes may have the points, unless `given_up` names the files. It changes nothing if
+    the node would not start anyway.
     """
+    if intact := sorted(set(given_up) - {finding.path for finding in findings if finding.is_damage}):
+        raise CommandRefused(f"{directory} has no damaged file {intact[0]}: pass the path that 'status' shows")
     if not _is_only_in_data_files(findings):
         return ["nothing is set aside, because that helps only if all damage is in data files"]
-    if _has_replicas(directory):
+    if _has_replicas(directory) and not given_up:
         raise CommandRefused(f"{directory}: {_REPAIRED_BY_OTHERS}")
     with closing(RealDisk(directory)) as disk:
-        files = [file for header in disk.list_directory("data") for file in set_aside(disk, f"data/{header}")]
+        files = [
+            file
+            for header in disk.list_directory("data")
+            for file in set_aside(disk, f"data/{header}", given_up or None)
+        ]
         precision = _precision(disk)
     lines: list[str] = []
     for file in files:

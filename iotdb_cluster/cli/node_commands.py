@@ -370,11 +370,15 @@ def check(
     without_damaged: Annotated[
         bool, typer.Option("--set-aside", help="Quarantine damaged data files (single node only).")
     ] = False,
+    given_up: Annotated[
+        list[str] | None,
+        typer.Option("--give-up", metavar="FILE", help="Quarantine a damaged data file that no replica can replace."),
+    ] = None,
 ) -> None:
     """Look for damage in a data directory.
 
-    Without --set-aside, nothing is changed. The exit status is 1 if there is damage, and 2 if this release cannot
-    open the directory.
+    Without --set-aside or --give-up, nothing is changed. The exit status is 1 if there is damage, and 2 if this
+    release cannot open the directory.
     """
     # The import takes a tenth of a second, which other commands need not wait for.
     from iotdb_cluster.cli.check import advice_for, check_node, set_damaged_aside
@@ -384,8 +388,8 @@ def check(
     except StartRefused as refusal:
         say(f"{directory}: {refusal}")
         raise typer.Exit(2) from refusal
-    if without_damaged:
-        for line in set_damaged_aside(directory, findings):
+    if without_damaged or given_up:
+        for line in set_damaged_aside(directory, findings, given_up or ()):
             say(line)
         findings = check_node(directory)
     for finding in findings:

@@ -10,6 +10,12 @@ from iotdb_cluster.types.disk import Disk
 
 DATA_FILE_SUFFIX = ".parquet"
 
+REWRITE_ADVICE = (
+    "stop the writers of the database, make a backup, and try 'iotdb-cluster restore BACKUP --database PATH --as "
+    "NEW_PATH --skip-damaged', which writes new files"
+)
+"""For an invalid file that no replica can replace."""
+
 
 def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = None, *, uncached: bool = False) -> bytes:
     """Read a file that must exist. Raise `Corruption` if it is missing or has a bad sector."""
@@ -29,7 +35,7 @@ def rescue_advice(data_dir: str) -> str:
     """For a stopped node that cannot start. Its damaged files may not tell whether it has replicas."""
     return (
         "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
-        f"'iotdb-cluster backup rescued --from-dir {_shell_word(data_dir)}', which saves what the other files hold, "
+        f"'iotdb-cluster backup rescued --from-dir {shell_word(data_dir)}', which saves what the other files hold, "
         "and prints the next steps"
     )
 
@@ -37,7 +43,7 @@ def rescue_advice(data_dir: str) -> str:
 def set_aside_advice(data_dir: str) -> str:
     """For a stopped node whose damaged data file has no replica."""
     return (
-        f"run 'iotdb-cluster check {_shell_word(data_dir)} --set-aside'. It keeps the file in another directory, and "
+        f"run 'iotdb-cluster check {shell_word(data_dir)} --set-aside'. It keeps the file in another directory, and "
         "says which points the node then lacks"
     )
 
@@ -47,7 +53,7 @@ def advice_after_setting_aside(data_dir: str) -> str:
     return (
         "next: start the node. Backups, published days and the centres of pipes keep their copy of these rows. "
         "If a backup has them, 'iotdb-cluster restore BACKUP --merge' adds them. If there is no copy, first run "
-        f"'iotdb-cluster backup results --from-dir {_shell_word(data_dir)}', because a continuous query may compute "
+        f"'iotdb-cluster backup results --from-dir {shell_word(data_dir)}', because a continuous query may compute "
         "its results again without them"
     )
 
@@ -58,6 +64,6 @@ def with_advice(damage: Corruption, data_dir: str) -> Corruption:
     return Corruption(damage.path, damage.offset, damage.what, advice(data_dir))
 
 
-def _shell_word(path: str) -> str:
+def shell_word(path: str) -> str:
     """Escape a path without quotes, because the whole command stands in quotes."""
     return re.sub(r"[^\w@%+=:,./-]", r"\\\g<0>", path)

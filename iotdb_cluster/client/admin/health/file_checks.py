@@ -1,19 +1,19 @@
 """Files that are damaged, or were, and jobs that could not write theirs."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
-from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
+from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text, timestamp_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
-from iotdb_cluster.types.damage import set_aside_advice
-from iotdb_cluster.types.status.report import FailedJobReport, Report, group_name
+from iotdb_cluster.types.damage import REWRITE_ADVICE, set_aside_advice, shell_word
+from iotdb_cluster.types.status.report import FailedJobReport, Report, UnavailableReport, group_name
 
 
 def damaged(survey: Survey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         for header in report.damaged_groups:
             if header in survey.groups and set(survey.groups[header].voters) - {node}:
-                remedy = _repair_text(report, survey.groups[header])
+                remedy = _repair_text(survey, report, survey.groups[header])
             else:
                 remedy = (
                     "There is no other replica, so queries that need the file fail. Stop the node, and "
@@ -28,11 +28,34 @@ def damaged(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _repair_text(report: Report, group: GroupSurvey) -> str:
+def _repair_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
     copy = report.snapshot_of(group.header)
     if copy is not None and copy.lacks_room:
         return f"It {missing_room_text(report, [group])} to fetch the data from another replica. Make room on its disk"
-    return "It fetches the data from another replica. Check its disk"
+    unavailable = [each for each in report.unavailable_ranges if each.header == group.header]
+    if not unavailable:
+        return "It fetches the data from another replica. Check its disk"
+    times = ", ".join(
+        f"{each.database} from {timestamp_text(each.first, report)} to {timestamp_text(each.last, report)}"
+        for each in unavailable
+    )
+    remedy = _unavailable_remedy(survey, unavailable)
+    return f"No other replica has served {times}. Queries of other times and all writes go on. {remedy}"
+
+
+def _unavailable_remedy(survey: Survey, unavailable: Sequence[UnavailableReport]) -> str:
+    if decayed := [each for each in unavailable if not each.is_invalid]:
+        options = " ".join(f"--give-up {shell_word(each.path)}" for each in decayed)
+        way_out = (
+            f"check the disks, stop one of the damaged nodes, and give up its files, here with 'iotdb-cluster check "
+            f"DATA_DIR {options}'. A backup can then add their rows again"
+        )
+    else:
+        way_out = f"report this as a bug: the file was written wrongly, and no disk is to blame. Then {REWRITE_ADVICE}"
+    if awaited := sorted({node for each in unavailable for node in each.awaited}):
+        nodes = survey.addresses_of(awaited)
+        return f"The repair waits for {nodes} to run and catch up. Only if that is impossible, {way_out}"
+    return f"The other replicas cannot vouch for these times either. If 'status' shows no other cause, {way_out}"
 
 
 def rewritten(survey: Survey) -> Iterator[Finding]:

@@ -1,11 +1,14 @@
 """What is wrong in a cluster, and what to do about it."""
 
 from dataclasses import dataclass
+from datetime import UTC
 from enum import StrEnum
 from typing import NamedTuple
 
+from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.status.report import group_name
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.status.report import Report, group_name
 
 
 class Severity(StrEnum):
@@ -63,3 +66,8 @@ def duration_text(seconds: float) -> str:
         if seconds >= 2 * length_s:
             return f"{seconds // length_s:.0f} {unit}"
     return f"{seconds:.0f} s"
+
+
+def timestamp_text(time: int, report: Report) -> str:
+    precision = Precision(report.timestamp_precision or Precision.MS)
+    return time_text(time, UTC, precision) or str(time)

@@ -1,14 +1,11 @@
 """Replicas that have other points than they must have."""
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_group
+from iotdb_cluster.client.admin.health.problem import Finding, about_group, timestamp_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.status.report import DifferenceReport, Report
 
 
@@ -18,8 +15,8 @@ def replicas_differ(survey: Survey) -> Iterator[Finding]:
         for difference in report.differences:
             found.setdefault((difference.header, difference.database), []).append((report, difference))
     for (header, database), reported in sorted(found.items()):
-        first = _time_text(min(each.first for _, each in reported), survey.newest)
-        last = _time_text(max(each.last for _, each in reported), survey.newest)
+        first = timestamp_text(min(each.first for _, each in reported), survey.newest)
+        last = timestamp_text(max(each.last for _, each in reported), survey.newest)
         yield about_group(
             header,
             f"has replicas with different points of {database or 'a database'}, somewhere between {first} and {last}. "
@@ -41,8 +38,3 @@ def _remedy(survey: Survey) -> str:
         f"{run} 'iotdb-cluster resolve', which shows the values that differ. "
         "Then check the memory and disk of the machine that was wrong."
     )
-
-
-def _time_text(time: int, report: Report) -> str:
-    precision = Precision(report.timestamp_precision or Precision.MS)
-    return time_text(time, UTC, precision) or str(time)

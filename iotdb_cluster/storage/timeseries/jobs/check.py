@@ -93,14 +93,15 @@ def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tu
             yield file, error
 
 
-def set_aside(disk: Disk, directory: str) -> list[DataFile]:
+def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) -> list[DataFile]:
     """Go on without the damaged files of a group, and keep them in another directory. Return them.
 
-    Only for a group of one member. Others would have points that this one lacks. A file whose rows can all be
-    read stays, because a backup saves them.
+    `only` has paths within the node's directory. It is needed in a group with other members, which may have the points
+    of any other file. A file whose rows can all be read stays, because a backup saves them.
     """
     manifest = current_manifest(disk, directory)
     damaged = [file for file, damage in damaged_files(disk, directory, manifest) if costs_rows(damage)]
+    damaged = [file for file in damaged if only is None or f"{directory}/{file.directory_path}" in only]
     for file in damaged:
         move_aside(disk, f"{directory}/{file.directory_path}")
     if damaged:
