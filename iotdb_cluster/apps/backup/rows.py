@@ -1,5 +1,6 @@
 """The points of a database, from its data files: each once, after overwrites and deletions."""
 
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
@@ -57,9 +58,13 @@ def final_rows(
         return widened.convert(select_devices(rows, devices))
 
     pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
-    for rows in merged(pieces, StoreSettings().rows_per_piece_with(widest)):
-        if len(kept := rows.with_values()):
-            yield kept
+    row_target = StoreSettings().rows_per_piece_with(widest)
+    # Each band of a device has only some of its columns, so a step can take a whole piece of rows from each.
+    tiles_of_device = Counter(device for file, index in own if file.is_tile for device in index.devices)
+    for rows in merged(pieces, row_target * max(tiles_of_device.values(), default=1)):
+        for low in range(0, len(rows), row_target):
+            if len(kept := rows.slice(low, min(low + row_target, len(rows))).with_values()):
+                yield kept
 
 
 def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:

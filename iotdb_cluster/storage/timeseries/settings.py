@@ -50,7 +50,7 @@ class StoreSettings:
     """About the size of a tile. A late point or a deletion has a whole one written again."""
     tile_group_rows: int = 32_768
     """The rows of a row group in a tile. A short range of all devices costs so many for each device."""
-    tile_group_cells: int = 1 << 22
+    tile_group_cells: int = 7 << 19
     """The row groups of a device's tiles that have one time hold at most so many cells. They should fit the cache."""
     band_columns: int = 256
     """A wider device is cut into bands, because a reader parses the footer of all columns."""

@@ -41,6 +41,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 )
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits, deletion_lookup
+from iotdb_cluster.storage.timeseries.read.overlaps import Overlaps, by_device
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
@@ -83,7 +84,7 @@ class DatabaseReader:
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
         """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
         self._sharing = self._covered
-        """The sorted keys of the parts on both sides of these pairs."""
+        """The sorted keys of the parts on both sides of these pairs, and of bands that overlap each other."""
         self._on_close: Callable[[], None] | None = None
 
     def when_closed(self, action: Callable[[], None]) -> None:
@@ -259,7 +260,7 @@ class DatabaseReader:
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
         """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
         in_memory = table[:, SOURCE] >= len(self._files)
-        ordered, is_overlapped = _by_device(table[in_memory])
+        ordered, is_overlapped = by_device(table[in_memory])
         is_mixed = np.zeros(len(self.devices), np.bool_)
         is_mixed[table[in_memory][ordered[is_overlapped], DEVICE]] = True
         for number in set(table[in_memory, SOURCE].tolist()):
@@ -282,10 +283,11 @@ class DatabaseReader:
 
     def _with_covers(self, table: Positions) -> Positions:
         """Find the parts between whose first and last time a newer source has rows. Only its times are read."""
-        order, is_overlapped = _by_device(table)
+        order, is_overlapped = by_device(table)
         if not is_overlapped.any():
             return table
-        older, newer = _overlapping_pairs(table, order, is_overlapped)
+        overlaps = Overlaps(table, order, is_overlapped, [source.file for source in self._files])
+        older, newer = overlaps.pairs()
         # A cover is a copy of the newer part, narrowed to its rows between the first and last time of the older one.
         covers = table[newer]
         covers[:, FIRST:] = table[older, FIRST:]
@@ -297,8 +299,16 @@ class DatabaseReader:
         keys = _keys(table[covered])
         by_key = np.argsort(keys, kind="stable")
         self._covered, self._covers = keys[by_key], covers[by_key]
-        self._sharing = np.sort(np.concatenate((keys, _keys(covers))))
+        if overlaps.has_tiles:
+            self._sharing = np.sort(_keys(table[overlaps.all_parts()]))
+        else:
+            self._sharing = np.sort(np.concatenate((keys, _keys(covers))))
         return table
+
+    @property
+    def may_replace_points(self) -> bool:
+        """False if no two parts of the last table have a point in common. They may still share rows."""
+        return len(self._covered) > 0
 
     def may_share_rows(self, parts: Positions) -> Mask:
         """False for the parts whose rows have no cell in another source."""
@@ -399,7 +409,7 @@ class DatabaseReader:
 
     @property
     def _may_hide(self) -> bool:
-        return bool(self._deletions) or len(self._covered) > 0
+        return bool(self._deletions) or self.may_replace_points
 
     def may_have_empty_rows(self, chunk: Chunk) -> bool:
         """True if deletions of single series may have taken all values of some rows of a chunk."""
@@ -495,34 +505,6 @@ def _rows_within(begins: Positions, ends: Positions, count: int) -> Mask:
 
 def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
     return memory if isinstance(memory, MemoryBlock) else memory.as_block()
-
-
-def _by_device(parts: Positions) -> tuple[Positions, Mask]:
-    """The order of parts by device and first time. In this order, true for those that overlap with the next one."""
-    order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
-    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
-    is_overlapped = np.zeros(len(parts), np.bool_)
-    is_overlapped[:-1] = (device[1:] == device[:-1]) & (first[1:] <= last[:-1])
-    return order, is_overlapped
-
-
-def _overlapping_pairs(parts: Positions, order: Positions, is_overlapped: Mask) -> tuple[Positions, Positions]:
-    """The pairs of parts of one device whose times overlap, from the result of `_by_device`.
-
-    Returns the positions of the older parts and those of the newer ones. The newer ones ascend, so parts of one chunk
-    stay together.
-    """
-    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
-    (at,) = is_overlapped.nonzero()
-    # In this order, a part overlaps with the following ones of its device that begin up to its last time.
-    device_ends = device.searchsorted(device[at], "right")
-    overlap_ends = searched(first, at, device_ends, last[at], "right")
-    counts = overlap_ends - (at + 1)
-    one, other = order[at.repeat(counts)], order[ranges(at + 1, counts)]
-    is_older = parts[one, SOURCE] < parts[other, SOURCE]
-    older, newer = np.where(is_older, one, other), np.where(is_older, other, one)
-    by_newer = np.argsort(newer)
-    return older[by_newer], newer[by_newer]
 
 
 def _keys(parts: Positions) -> Positions:

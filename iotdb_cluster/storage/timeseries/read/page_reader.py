@@ -12,7 +12,17 @@ from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column, Mask, last_of_equal, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
-from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, CHUNK, DEVICE, END, FIRST, SOURCE, Chunk, between
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    CHUNK,
+    DEVICE,
+    END,
+    FIRST,
+    SOURCE,
+    Chunk,
+    FileSource,
+    between,
+)
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
@@ -22,6 +32,9 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _SHRINK = 4
 """If the strings of a page are too long, it is read again with a fraction of its rows."""
+
+_NARROWED_PAGES = 16
+"""The parts for so many pages are narrowed at first, and so many times more in each further step."""
 
 _TESTED_PAGES = (1, 2, 4, 8, 16, 16, 16)
 """With a condition, the rows of so many pages are tested in each step, until enough of them have passed.
@@ -101,9 +114,7 @@ class PageReader:
     def _page(self, parts: Positions, limits: PageLimits) -> DevicePage:
         row_filter = self.columns.filter
         if row_filter is None:
-            parts = self.reader.with_exact_rows(parts, self.check)
-            is_taken, end = self._first_parts(parts, limits.cells)
-            parts = parts[is_taken]
+            parts, end = self._first_exact_parts(parts, limits.cells)
         else:
             parts, end = self._first_passing(row_filter, parts, limits.cells)
         devices = times = np.empty(0, TIME)
@@ -116,6 +127,23 @@ class PageReader:
             has_begun = row_filter is not None or bool((self.in_request[parts[:, DEVICE]] == end.device).any())
             read, resume = (end.device + 1, end.time) if has_begun else (end.device, None)
         return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
+
+    def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, _Position | None]:
+        """Like `_first_parts`, but the parts are narrowed to their wanted rows.
+
+        That decodes their times, and a short range cuts a long part of each device in a tile. So it is done only for
+        the first devices, and for more until the page is full.
+        """
+        devices = self.in_request[parts[:, DEVICE]]
+        stored_cells = _NARROWED_PAGES * most_cells
+        while True:
+            _, stored_end = self._first_parts(parts, stored_cells)
+            near = parts if stored_end is None else parts[devices <= stored_end.device]
+            exact = self.reader.with_exact_rows(near, self.check)
+            is_taken, end = self._first_parts(exact, most_cells)
+            if end is not None or len(near) == len(parts):
+                return exact[is_taken], end
+            stored_cells *= _NARROWED_PAGES
 
     def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
         """True for the parts that fit into so many cells, and where the first of the others begins."""
@@ -164,9 +192,13 @@ class PageReader:
     ) -> tuple[Positions, Times, dict[ColumnKey, Column], _Position | None]:
         """The device, time and values of each row of the page, and where the next page begins."""
         chunks = list(self.reader.chunks(parts))
-        rows = [ranges(chunk.parts[:, BEGIN], chunk.parts[:, END] - chunk.parts[:, BEGIN]) for chunk in chunks]
+        # All bands of a device begin together. Of each, only a page of rows and the one after them can matter.
+        width = int(self.columns.widths[self.in_request[parts[:, DEVICE]].max()])
+        most_rows = max(1, limits.cells // width) + 1
+        counts = [np.minimum(chunk.parts[:, END] - chunk.parts[:, BEGIN], most_rows) for chunk in chunks]
+        rows = [ranges(chunk.parts[:, BEGIN], own) for chunk, own in zip(chunks, counts, strict=True)]
         times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, rows, strict=True)])
-        devices, times, targets = _merged(self.in_request[parts[:, DEVICE]], parts[:, END] - parts[:, BEGIN], times)
+        devices, times, targets = _merged(self.in_request[parts[:, DEVICE]], np.concatenate(counts), times)
         count, end = self._cut(devices, times, end, limits.cells)
         devices, times = devices[:count], times[:count]
         chosen = self.columns.of_devices(devices[last_of_equal(devices)])
@@ -201,6 +233,10 @@ class PageReader:
             return
         keys = self.columns.of_devices(self.in_request[chunk.parts[:, DEVICE]])
         keys = [key for key in dict.fromkeys([*keys, *self.columns.tested]) if key in builder.values]
+        if isinstance(chunk.source, FileSource):
+            # A band has few of the columns of its device.
+            stored = chunk.source.reader.index.columns
+            keys = [key for key in keys if key[0] in stored]
         source, target = _as_slice(rows), _as_slice(targets)
         for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
             if column is None:

@@ -61,7 +61,7 @@ def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
             if last < GREATEST_TIME:
                 yield first, last
             return
-        end = min(last, _end_before(begun, count, files.settings))
+        end = min(last, _end_before(begun, count, files))
         yield first, end
         first = end + 1
 
@@ -73,10 +73,21 @@ def _begun_between(files: FileSet, first: int, last: int) -> Iterator[DataFile]:
         yield from sorted(own, key=attrgetter("min_time"))
 
 
-def _end_before(begun: Sequence[DataFile], count: int, settings: StoreSettings) -> int:
-    """The end of a span for the first files. It is the end of an hour, so that no hour lies in two summaries."""
-    hour = hour_length(settings)
-    return hour * max(begun[count].min_time // hour, begun[0].min_time // hour + 1) - 1
+def _end_before(begun: Sequence[DataFile], count: int, files: FileSet) -> int:
+    """The end of a span for the first files. It is the end of an hour, so that no hour lies in two summaries.
+
+    The tiles of a partition all last about as long as it does, so they stay together.
+    """
+    hour = hour_length(files.settings)
+    border = begun[count].min_time
+    if (ordered := _ordered_span_at(files, border)) is not None:
+        border = ordered[0] if begun[0].min_time < ordered[0] else ordered[1] + 1
+    return hour * max(border // hour, begun[0].min_time // hour + 1) - 1
+
+
+def _ordered_span_at(files: FileSet, time: int) -> Span | None:
+    partition = files.partition_at(time)
+    return partition.span if partition is not None and any(file.is_tile for file in partition.files) else None
 
 
 def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
@@ -90,10 +101,16 @@ def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
     end = hour * (min_time // hour + min(HOURS_MAX, settings.summary_runs // series_count))
     if max_time < end:
         return span
+    ordered = _ordered_span_at(files, min_time)
+    if ordered is not None and end <= ordered[1]:
+        # Tiles are long, so several summaries may share them.
+        return (first, end - 1) if _LEAST_SHARE * (end - min_time) > ordered[1] - ordered[0] else None
+    if ordered is not None:
+        return first, hour * max((ordered[1] + 1) // hour, min_time // hour + 1) - 1
     begun = list(_begun_between(files, first, min(last, end)))
     if len(begun) <= max(1, settings.summary_files // _LEAST_SHARE) or end <= begun[0].min_time:
         return None
-    return first, _end_before(begun, len(begun) - 1, settings)
+    return first, _end_before(begun, len(begun) - 1, files)
 
 
 def times_in(files: FileSet, span: Span) -> Span:

@@ -3,7 +3,8 @@
 So it decodes only the points for which the files have no statistics, and it counts a replaced point once.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import compress
 
 import numpy as np
@@ -11,14 +12,17 @@ import numpy as np
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
+from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged, regrouped
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, Chunk
 from iotdb_cluster.storage.timeseries.read.database import DatabaseView
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile, SummaryContent, as_integers
@@ -72,17 +76,41 @@ def _fill(
     grid: Grid,
     check: Callable[[], None],
 ) -> bool:
-    """Add the points of a span to the tables. False if several files may have cells of the same row."""
+    """Add the points of a span to the tables. False if several files may have the same point.
+
+    The rows are then not counted. Those that only the bands of a device share are merged, and count once.
+    """
     counts_rows = True
     for stretch in reader.walk(*span):
         parts = reader.parts(*stretch)
-        counts_rows &= not reader.may_share_rows(parts).any()
-        for file, own in reader.files(parts):
-            index = file.reader.index
-            keys = [ROW, *index.keys]
-            own_tables = [tables[key] for key in keys if key in tables]
-            PartAggregator(reader, own, len(own_tables), check).fill(own_tables, grid)
+        counts_rows &= not reader.may_replace_points
+        is_merged = reader.may_share_rows(parts) & counts_rows
+        for chosen, row_keys in ((parts[~is_merged], [ROW]), (parts[is_merged], [])):
+            for file, own in reader.files(chosen):
+                own_tables = [tables[key] for key in (*row_keys, *file.reader.index.keys) if key in tables]
+                PartAggregator(reader, own, len(own_tables), check).fill(own_tables, grid)
+        for rows in _distinct_rows(reader, reader.with_exact_rows(parts[is_merged], check)):
+            of_rows = reader.over(rows)
+            PartAggregator(of_rows, of_rows.parts(*span), 1, check).fill([tables[ROW]], grid)
     return counts_rows
+
+
+def _distinct_rows(reader: DatabaseReader, parts: Positions) -> Iterator[DeviceRows]:
+    """Each device and time of some parts of files once, without values."""
+
+    def read(chunk: Chunk) -> DeviceRows:
+        counts = chunk.parts[:, END] - chunk.parts[:, BEGIN]
+        devices = tuple([reader.devices[at] for at in chunk.parts[:, DEVICE].tolist()])
+        times = chunk.source.times(chunk.number)[ranges(chunk.parts[:, BEGIN], counts)]
+        return DeviceRows(devices, counts.cumsum(dtype=ENDS), times, {})
+
+    def piece_of(chunk: Chunk) -> Piece:
+        first_key = reader.devices[chunk.parts.item(0, DEVICE)], chunk.parts.item(0, FIRST)
+        return Piece(first_key, partial(read, chunk))
+
+    row_target = reader.timeline.files.settings.piece_cells
+    sources = [map(piece_of, reader.chunks(own)) for _, own in reader.files(parts)]
+    return regrouped(merged(sources, row_target), row_target)
 
 
 def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> StoredSeries:

@@ -1,0 +1,93 @@
+"""Finds the parts of one device whose times overlap. They may have cells of the same row, or the same point."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, SOURCE, searched
+
+_NO_TILE = 0
+
+
+def by_device(parts: Positions) -> tuple[Positions, Mask]:
+    """The order of parts by device and first time. In this order, true for those that overlap with the next one."""
+    order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
+    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
+    is_overlapped = np.zeros(len(parts), np.bool_)
+    is_overlapped[:-1] = (device[1:] == device[:-1]) & (first[1:] <= last[:-1])
+    return order, is_overlapped
+
+
+class Overlaps:
+    """For a table of parts and the result of `by_device`. `files` are its first sources, and memory follows."""
+
+    def __init__(self, parts: Positions, order: Positions, is_overlapped: Mask, files: Sequence[DataFile]) -> None:
+        self._parts = parts
+        self._order = order
+        self._files = files
+        self.has_tiles = any(file.is_tile for file in files)
+        device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
+        (self._at,) = is_overlapped.nonzero()
+        device_ends = device.searchsorted(device[self._at], "right")
+        self._ends = searched(first, self._at, device_ends, last[self._at], "right")
+        """In `order`, each part of `_at` overlaps with the following ones up to here."""
+
+    def all_parts(self) -> Positions:
+        """The positions of all parts that overlap with another one."""
+        reach = np.zeros(len(self._order), np.int64)
+        reach[self._at] = self._ends
+        found: Positions = self._order[np.arange(len(reach)) < np.maximum.accumulate(reach)]
+        return found
+
+    def pairs(self) -> tuple[Positions, Positions]:
+        """The overlapping parts that may have a point in common: the positions of the older and of the newer ones.
+
+        The newer ones ascend, so parts of one chunk stay together.
+        """
+        if self.has_tiles:
+            one, other = self._pairs_beside_tiles()
+        else:
+            one, other = self._pairs_among(np.arange(len(self._at)), np.arange(len(self._order)))
+        is_older = self._parts[one, SOURCE] < self._parts[other, SOURCE]
+        older, newer = np.where(is_older, one, other), np.where(is_older, other, one)
+        by_newer = np.argsort(newer)
+        return older[by_newer], newer[by_newer]
+
+    def _pairs_among(self, places: Positions, candidates: Positions) -> tuple[Positions, Positions]:
+        """Pair the parts at some places of `_at` with those of some ascending places in `order` that they overlap."""
+        at = self._at[places]
+        begins = candidates.searchsorted(at, "right")
+        counts = candidates.searchsorted(self._ends[places]) - begins
+        return self._order[at.repeat(counts)], self._order[candidates[ranges(begins, counts)]]
+
+    def _pairs_beside_tiles(self) -> tuple[Positions, Positions]:
+        """Each of a device's bands overlaps with all others. But files of one version have no point in common.
+
+        Neither have bands whose ranges of measurements lie apart.
+        """
+        versions = sorted({file.version for file in self._files if file.is_tile})
+        numbers = {version: number for number, version in enumerate(versions, 1)}
+        layers = np.array([*(numbers[file.version] if file.is_tile else _NO_TILE for file in self._files), _NO_TILE])
+        layer_of = layers[np.minimum(self._parts[self._order, SOURCE], len(self._files))]
+        found = [
+            self._pairs_among(places, np.flatnonzero((layer_of != layer) | (layer == _NO_TILE)))
+            for layer, places in equal_numbers(layer_of[self._at])
+        ]
+        one, other = map(np.concatenate, zip(*found, strict=True))
+        first, last = self._measurement_bounds()[np.minimum(self._parts[:, SOURCE], len(self._files))].T
+        are_near = (first[one] <= last[other]) & (first[other] <= last[one])
+        return one[are_near], other[are_near]
+
+    def _measurement_bounds(self) -> Positions:
+        """For each file, and then for memory: the ranks of its least and its greatest measurement."""
+        known = [file.series for file in self._files if file.series is not None]
+        names = sorted({name for series in known for name in (series.first_measurement, series.last_measurement)})
+        ranks = {name: rank for rank, name in enumerate(names)}
+        bounds = np.tile([0, len(names)], (len(self._files) + 1, 1))
+        for number, file in enumerate(self._files):
+            if file.series is not None:
+                bounds[number] = ranks[file.series.first_measurement], ranks[file.series.last_measurement]
+        return bounds

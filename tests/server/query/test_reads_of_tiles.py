@@ -1,0 +1,132 @@
+"""Readers of tiles agree with the model, also where bands share rows, and open only the files of their series."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
+from iotdb_cluster.storage.columns import sparse
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read import page_reader
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from tests.server.query.test_scan_clauses import LARGE_PAGES, QueriedWorld, answer_of
+from tests.storage.timeseries import world
+from tests.storage.timeseries.ordered import all_times, begin_ordering, controller, order, own_time, pumps
+from tests.storage.timeseries.test_device_scan import ScannedWorld, scanned_rows
+from tests.storage.timeseries.timeseries_model import read_all
+
+
+class OrderedWorld(ScannedWorld):
+    """Any other steps may come between the beginning of a span, its writing, and its switch."""
+
+    writer = None
+
+    def opened(self):
+        self.writer = None
+        return super().opened()
+
+    def install_elsewhere(self):
+        self.writer = None
+        super().install_elsewhere()
+
+    def order(self):
+        if self.writer is not None:
+            self.writer.run()
+            self.writer.finish()
+            self.writer = None
+            return
+        self._finish_job()
+        if self.store.is_ordering:
+            self.job, self.ran = self.store.begin_switch(), False
+            return
+        self.store.begin_sweep()
+        self.begin_flush()
+        while self.job is not None:
+            self._finish_job()
+            self.begin_compaction()
+        self.writer = begin_ordering(self.store, "root.a")
+
+    def _finish_job(self):
+        while self.job is not None:
+            self.go_on()
+
+    def summarize(self):
+        while write_next_summary(self.store):
+            pass
+
+    def check(self):
+        if self.random.random() < 0.8 or not any(file.is_tile for file in self.store.data_files()):
+            return
+        super().check()
+        QueriedWorld.check(self)
+        if not self.store.is_ordering:
+            world.World.check(self)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 100))])
+def test_a_store_that_orders_its_history_agrees_with_the_model(seed, monkeypatch):
+    random = Random(seed)
+    settings = replace(
+        world.SETTINGS,
+        partition_cells=random.choice((8, 30)),
+        least_span_partitions=1,
+        span_partitions=random.choice((3, 32)),
+        tile_cells=random.choice((8, 1_000)),
+        band_columns=random.choice((1, 2)),
+        sparse_band_columns=1,
+        band_points=random.choice((1, 1, 4)),
+        piece_cells=random.choice((8, 1_000)),
+        summary_files=2,
+        summary_runs=random.choice((30, 1_000)),
+        summary_hour_points=1,
+    )
+    monkeypatch.setattr(world, "SETTINGS", settings)
+    monkeypatch.setattr(world, "WEIGHTS", world.WEIGHTS | {"order": 40, "summarize": 4, "go_on": 5})
+    monkeypatch.setattr(page_reader, "_NARROWED_PAGES", 2)
+    if seed % 2:
+        monkeypatch.setattr(sparse, "CELLS_PER_POINT", 1)
+    ordered = OrderedWorld(random)
+    for _ in range(12):
+        ordered.tablet()
+    while not ordered.happened["SwitchJob"]:
+        ordered.tablet()
+        ordered.order()
+        assert len(ordered.log) < 200, "no span is ordered"
+    ordered.run(steps=70)
+
+
+@pytest.fixture
+def opened(monkeypatch):
+    """The files whose index a reader has asked for."""
+    files = set()
+    index_of = FileAccess.index_of
+    monkeypatch.setattr(FileAccess, "index_of", lambda access, file: files.add(file) or index_of(access, file))
+    return files
+
+
+@pytest.mark.parametrize("is_scan", [False, True])
+@pytest.mark.parametrize(
+    ("plant", "device", "name"), [(pumps, "root.sg.pump2", "v"), (lambda: controller(all_times), "root.sg.plc", "t5")]
+)
+def test_one_series_costs_one_file_of_each_span(plant, device, name, is_scan, opened):
+    bench = plant()
+    order(bench)
+    opened.clear()
+    scan = DeviceScan([device], frozenset({name}), 0, 99, RowChoice.WITH_VALUES)
+    rows = scanned_rows(bench.store, scan, LARGE_PAGES) if is_scan else read_all(bench.store, f"{device}.{name}")
+    assert (36, 3) == (len(rows), len(opened))
+
+
+@pytest.mark.parametrize("times_of_tag", [all_times, own_time])
+def test_summaries_count_the_rows_of_all_bands_once(times_of_tag, opened):
+    bench = controller(times_of_tag, summary_files=2, stretch_files=1, hours_per_day=86_400_000 // 4)
+    order(bench)
+    while write_next_summary(bench.store):
+        pass
+    opened.clear()
+    count = Partial(PartialFunction.COUNT)
+    scan = DeviceScan(["root.sg.plc"], None, 0, 31, RowChoice.ALL, aggregation=Aggregation([0], (count,)))
+    assert [32] == [cells[count.column] for *_, cells in answer_of(bench.store, scan)]
+    assert not opened
