@@ -6,12 +6,11 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
-from functools import partial
-from itertools import groupby
-from operator import attrgetter
+from functools import cache, partial
+from itertools import groupby, product
 from pathlib import Path
 
-from bench.plants.layouts import FileShape, by_time
+from bench.plants.layouts import FileShape, by_series, by_time
 from bench.plants.migration import migrate
 from bench.plants.model_file import ModelFile, write_model
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, Plant
@@ -20,10 +19,13 @@ from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
+from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits, due_spans
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, Feature, supports
 from iotdb_cluster.types.precision import Precision
 
 POINT_BYTES = 1.16
@@ -49,10 +51,13 @@ _SETTLE_TIMEOUT_S = 4 * 3_600
 class History:
     """The files of a plant in a directory, as a node would have them after merging. They end at `END_MS`.
 
-    The node's own code writes one period of the plant. All files are copies of these, at other times.
+    The node's own code writes one period of the plant, and one span of tiles. All files are copies of these.
+    From format 10 on, only the newest span is not ordered by series. With `is_past`, that one is ordered, too.
     """
 
-    def __init__(self, plant: Plant, days: int, directory: Path, storage_format: int = FORMAT_9) -> None:
+    def __init__(
+        self, plant: Plant, days: int, directory: Path, storage_format: int = FORMAT_9, *, is_past: bool = False
+    ) -> None:
         self.plant = plant
         self.directory = directory
         self.files: list[DataFile] = []
@@ -60,17 +65,32 @@ class History:
         self._format = storage_format
         self._begin_ms = END_MS - days * DAY_MS
         directory.mkdir(parents=True)
-        self._add_copies(by_time(plant), self._begin_ms, END_MS)
+        period = [self._model_of(shape) for shape in by_time(plant)]
+        tiles_of = cache(lambda length_ms: [self._model_of(shape) for shape in by_series(plant, length_ms)])
+        span_ends = self._ordered_spans(period, END_MS + is_past * plant.period_ms)
+        begin_ms = self._begin_ms
+        while begin_ms < END_MS:
+            end_ms = span_ends.get(begin_ms, begin_ms + plant.period_ms)
+            self._add_copies(tiles_of(end_ms - begin_ms) if begin_ms in span_ends else period, begin_ms)
+            begin_ms = end_ms
 
-    def _add_copies(self, shapes: Sequence[FileShape], begin_ms: int, end_ms: int) -> None:
-        """Repeat some files from one time to another. Those with the same times have one version."""
-        together = [list(map(self._model_of, own)) for _, own in groupby(shapes, attrgetter("begin_ms"))]
-        for shift in range(begin_ms - END_MS, end_ms - END_MS, shapes[-1].end_ms - END_MS):
-            for models in together:
-                version = self.files[-1].version + 1 if self.files else _FIRST_NUMBER
-                for model in models:
-                    path = self.directory / file_name(_FIRST_NUMBER + len(self.files))
-                    self.files.append(model.copy(path, shift, version))
+    def _ordered_spans(self, period: Sequence[ModelFile], now_ms: int) -> dict[int, int]:
+        """The end of each span that a node would have ordered, by its beginning."""
+        if not supports(self._format, Feature.TILES):
+            return {}
+        shifts = range(self._begin_ms - END_MS, now_ms - END_MS, self.plant.period_ms)
+        copies = enumerate(product(shifts, period))
+        files = [model.entry(file_name(number), shift, number) for number, (shift, model) in copies]
+        spans = [due.span for due in due_spans(FileSet.of(files, StoreSettings()), SpanLimits())]
+        return {max(first, self._begin_ms): last + 1 for first, last in spans}
+
+    def _add_copies(self, models: Sequence[ModelFile], begin_ms: int) -> None:
+        """Files that begin in the same step have one version, as those of one job."""
+        for _, together in groupby(models, lambda model: model.file.min_time // self.plant.step_ms):
+            version = self.files[-1].version + 1 if self.files else _FIRST_NUMBER
+            for model in together:
+                path = self.directory / file_name(_FIRST_NUMBER + len(self.files))
+                self.files.append(model.copy(path, begin_ms - END_MS, version))
 
     def _model_of(self, shape: FileShape) -> ModelFile:
         plan = FilePlan(
@@ -83,6 +103,7 @@ class History:
             precision=Precision.MS,
             origin={"group": "built", "covered_term": 0, "covered_index": 0},
             format=self._format,
+            is_tile=shape.tile_group_rows is not None,
         )
         with closing(RealDisk(self.directory)) as disk:
             file = write_model(disk, plan, shape.row_groups, has_random_times=self.plant.reports_by_exception)
@@ -110,18 +131,20 @@ class History:
                         save_manifest(disk, store_directory, replace(manifest, format=FORMAT_8))
 
 
-def build(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True) -> None:
+def build(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True, is_past: bool = False) -> None:
     """Give an empty cluster a history in the layout of its release. The cluster is stopped afterwards."""
     directory = cluster.directory.parent / "history"
     storage_format = cluster.history_format if is_migrated else FORMAT_8
-    History(plant, days, directory, storage_format).install(cluster, is_migrated=is_migrated)
+    History(plant, days, directory, storage_format, is_past=is_past).install(cluster, is_migrated=is_migrated)
     shutil.rmtree(directory)
 
 
 @contextmanager
-def built(cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True) -> Iterator[None]:
+def built(
+    cluster: Cluster, plant: Plant, days: int, *, is_migrated: bool = True, is_past: bool = False
+) -> Iterator[None]:
     """As `build`. At the end, the cluster is empty again, so that the next history has room."""
-    build(cluster, plant, days, is_migrated=is_migrated)
+    build(cluster, plant, days, is_migrated=is_migrated, is_past=is_past)
     yield
     cluster.restart(empty=True)
 

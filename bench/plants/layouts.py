@@ -1,7 +1,8 @@
 """How a node divides the rows of a plant into files and row groups."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import starmap
 
 import numpy as np
 
@@ -9,10 +10,15 @@ from bench.plants.plant import END_MS, LINE, Plant
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
+from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, tile_shapes
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
+from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.writer import row_groups
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.schema import DataType
+
+_CELLS_PER_SPARSE_POINT = 4
+"""As a node estimates it for its tiles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +30,8 @@ class FileShape:
     fields: range
     begin_ms: int
     end_ms: int
+    tile_group_rows: int | None = None
+    """The length of the row groups, if the file is a tile."""
 
     @property
     def signature(self) -> Signature:
@@ -35,10 +43,11 @@ class FileShape:
         return len(self.devices) * len(self.fields) * (self.end_ms - self.begin_ms) // self.plant.step_ms
 
     def row_groups(self) -> Iterator[DeviceRows]:
-        """The rows, divided as a merge does it."""
+        """The rows, divided as the job that writes such a file does it."""
         rows = self._sparse_rows() if self.plant.reports_by_exception else self._dense_rows()
-        for low, high in row_groups(rows.ends, StoreSettings().rows_per_row_group_with(len(self.fields))):
-            yield rows.slice(low, high)
+        if self.tile_group_rows is not None:
+            return regrouped([rows], self.tile_group_rows)
+        return starmap(rows.slice, row_groups(rows.ends, StoreSettings().rows_per_row_group_with(len(self.fields))))
 
     @property
     def _paths(self) -> tuple[str, ...]:
@@ -72,3 +81,21 @@ def by_time(plant: Plant) -> list[FileShape]:
         for begin_ms, end_ms in plant.file_spans
         for devices in plant.kinds()
     ]
+
+
+def by_series(plant: Plant, length_ms: int) -> list[FileShape]:
+    """The tiles of a span from `END_MS` on, as the node's own rule cuts them."""
+    points = plant.fields * length_ms // plant.step_ms
+    cells = points * (_CELLS_PER_SPARSE_POINT if plant.reports_by_exception else 1)
+    fill = 1 / plant.fields if plant.reports_by_exception else 1
+    shapes = []
+    for devices in plant.kinds():
+        whole = FileShape(plant, devices, range(plant.fields), END_MS, END_MS + length_ms)
+        loads = [DeviceLoad(plant.device_name(device), cells, points, fill) for device in devices]
+        names = [load.device for load in loads]
+        for tile in tile_shapes(whole.signature, loads, points * plant.devices, StoreSettings()):
+            assert tile.slices == 1, "no device of these plants is too large for a tile"
+            own = devices[names.index(tile.loads[0].device) :][: len(tile.loads)]
+            fields = whole.fields[whole.signature.index(tile.signature[0]) :][: len(tile.signature)]
+            shapes.append(replace(whole, devices=own, fields=fields, tile_group_rows=tile.group_rows))
+    return shapes

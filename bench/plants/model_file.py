@@ -91,22 +91,27 @@ class ModelFile:
         segments = json.loads(texts.get(HOURS_KEY, '{"segments": []}'))["segments"]
         self._hour_blocks = [offsets[:2] for *_, offsets in segments]
         column_blocks = [(offsets[1], offsets[-1]) for *_, offsets in segments]
-        self._plain_places, self._plain_times = self._find_plain_times(column_blocks)
+        self._plain_places, self._plain_times = self._find_plain_times(path, column_blocks)
         self._varint_places, self._varint_times = self._find_page_times(metadata)
         self._origin = json.loads(texts[ORIGIN_KEY])
         self._parts_text = _PartsText(texts[PARTS_KEY])
         self._statistics_text = _StatisticsText(texts[STATISTICS_KEY])
 
-    def _find_plain_times(self, column_blocks: list[tuple[int, int]]) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
+    def _find_plain_times(
+        self, path: Path, column_blocks: list[tuple[int, int]]
+    ) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
         """The places of the eight bytes of each time that is stored as it is, and these times.
 
-        The hourly statistics of the columns have no time, but sums that may look like one.
+        The hourly statistics of the columns have no time, but sums that may look like one. Other bytes may, too, so
+        only the times of rows count.
         """
         numbers = np.ndarray(len(self._bytes) - 7, "<i8", self._bytes, strides=(1,))
         is_time = self._is_time(numbers)
         for start, end in column_blocks:
             is_time[start:end] = False
         starts = np.flatnonzero(is_time)
+        row_times = pq.ParquetFile(path).read(["time"])["time"].cast("int64").unique().to_numpy()
+        starts = starts[np.isin(numbers[starts], row_times)]
         return starts[:, None] + np.arange(8), numbers[starts]
 
     def _find_page_times(self, metadata: pq.FileMetaData) -> tuple[NDArray[np.intp], NDArray[np.int64]]:
@@ -124,6 +129,17 @@ class ModelFile:
     def _is_time(self, numbers: NDArray[np.int64]) -> NDArray[np.bool_]:
         return (self.file.min_time <= numbers) & (numbers <= self.file.max_time)
 
+    def entry(self, name: str, shift: int, version: int) -> DataFile:
+        """What a catalog would say about a copy, apart from its checksums. The size may differ by some bytes."""
+        return replace(
+            self.file,
+            name=name,
+            version=version,
+            min_time=self.file.min_time + shift,
+            max_time=self.file.max_time + shift,
+            size=max(self._least_size, self.file.size),
+        )
+
     def copy(self, path: Path, shift: int, version: int) -> DataFile:
         """Write a copy whose rows are later by `shift`, which must be whole hours."""
         shifted = self._shifted(shift)
@@ -136,11 +152,7 @@ class ModelFile:
             file.write(footer)
         checks = _block_checks(body, size - len(body) - len(footer), footer)
         return replace(
-            self.file,
-            name=path.name,
-            version=version,
-            min_time=self.file.min_time + shift,
-            max_time=self.file.max_time + shift,
+            self.entry(path.name, shift, version),
             size=size,
             digest=hashlib.md5(repr((version, checks)).encode(), usedforsecurity=False).digest(),
             block_checks=checks,

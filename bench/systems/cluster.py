@@ -6,8 +6,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, chdir
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, chdir, suppress
 from pathlib import Path
 from unittest.mock import patch
 
@@ -29,6 +29,9 @@ from iotdb_cluster.types.status.report import Report
 TIMEOUT_MS = 600_000
 IDLE_S, IDLE_MS = 5, 150
 """A node that uses less CPU time in so many seconds has finished its work. One with peers needs twice as much."""
+_WATCH_S = 1.5
+_BUSY_THREAD_S = 0.01
+"""A thread that uses so much CPU time while the nodes are watched, and get no request, works in the background."""
 
 
 class Cluster(System):
@@ -49,6 +52,8 @@ class Cluster(System):
         self.name = "1 node" if nodes == 1 else f"{nodes} nodes"
         self._nodes = nodes
         self._running = ExitStack()
+        self._background: dict[Path, float] = {}
+        """The CPU time of the threads that do not count, as it was last seen."""
 
     def start(self, *, with_gateways: bool = False, **settings: object) -> None:
         settings.setdefault("query_timeout_ms", TIMEOUT_MS)
@@ -69,6 +74,7 @@ class Cluster(System):
 
     def stop(self) -> None:
         self._running.close()
+        self._background = {}
 
     def restart(self, *, empty: bool = False, with_gateways: bool = False, **settings: object) -> None:
         """Start new processes, which have cold caches and a new peak of memory."""
@@ -117,7 +123,16 @@ class Cluster(System):
         return [process_cpu_s(node.pid) for node in self.local.nodes if node.pid and node.is_running]
 
     def cpu_s(self) -> float:
-        return sum(self.cpu_s_by_node())
+        self._background |= _cpu_s_of_threads(self._background)
+        return sum(self.cpu_s_by_node()) - sum(self._background.values())
+
+    def leave_out_background(self) -> None:
+        """Until the next stop, `cpu_s` leaves out the threads that are busy now. They check files after a start."""
+        threads = [thread for node in self.local.nodes for thread in Path(f"/proc/{node.pid}/task").iterdir()]
+        before = _cpu_s_of_threads(threads)
+        time.sleep(_WATCH_S)
+        after = _cpu_s_of_threads(before)
+        self._background = {thread: cpu_s for thread, cpu_s in after.items() if cpu_s - before[thread] > _BUSY_THREAD_S}
 
     def gateway_cpu_s(self) -> float:
         """The CPU time so far of the processes that the nodes have started."""
@@ -178,6 +193,15 @@ class Cluster(System):
         return sum(
             path.stat().st_size for path in (self.local.nodes[0].directory / "data").rglob("*") if path.is_file()
         )
+
+
+def _cpu_s_of_threads(threads: Iterable[Path]) -> dict[Path, float]:
+    """The CPU time so far of those threads that still run, given their directories in /proc."""
+    times = {}
+    for thread in threads:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            times[thread] = int((thread / "schedstat").read_text().split()[0]) / 1e9
+    return times
 
 
 class EarlierRelease(Cluster):

@@ -2,7 +2,6 @@
 
 import statistics
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
@@ -15,7 +14,7 @@ from bench.plants.questions import Question, Questions, Statement
 from bench.run import Run
 from bench.systems.clickhouse import ClickHouse
 from bench.systems.cluster import Cluster, EarlierRelease
-from bench.systems.system import System, process_cpu_s, wait_for
+from bench.systems.system import System, process_cpu_s
 from bench.workloads.age import YEAR_DAYS
 
 Ask = Callable[[Questions], Question]
@@ -44,9 +43,6 @@ QUESTIONS: dict[str, Ask] = UNSUMMARIZED | {
 OF_ONE_TAG = ("daily means", "first and last value of each day", "chart of held values", "all points")
 
 _BATCH_MS = 16 * DAY_MS
-_QUIET_S = 0.5
-_QUIET_MS = 50
-"""A node that uses less CPU time in so many seconds has finished its start."""
 
 
 def one_series(run: Run) -> None:
@@ -65,13 +61,13 @@ def one_series(run: Run) -> None:
 
 
 def one_tag(run: Run) -> None:
-    """A year of one tag of a wide device and of a sparse one, against that tag in a database of its own."""
+    """A past year of one tag of a wide device and of a sparse one, against that tag in a database of its own."""
     days = run.scaled(YEAR_DAYS)
     for plant in (B, D):
         names = [name for name in OF_ONE_TAG if run.only in _case(plant, name)]
         for cluster in run.clusters if names else ():
             questions = Questions(plant, days)
-            with built(cluster, plant, days):
+            with built(cluster, plant, days, is_past=True):
                 costs = dict(_first_runs(cluster, questions, names))
             for batch in _batches(plant, days, [LEVEL]):
                 devices = pa.repeat(plant.asked_path, len(batch)).dictionary_encode()
@@ -115,7 +111,7 @@ def _first_runs(cluster: Cluster, questions: Questions, names: Sequence[str]) ->
         cluster.restart(with_gateways=question[0].is_standard)
         # A node loads some libraries for its first query, whatever that is.
         _cost_ms(cluster, questions.last_point(is_standard=question[0].is_standard))
-        wait_for(lambda: cluster.cpu_ms(partial(time.sleep, _QUIET_S)) < _QUIET_MS, "the nodes are quiet", 3_600)
+        cluster.leave_out_background()
         try:
             yield name, sum(_cost_ms(cluster, statement) for statement in question)
         except psycopg.errors.OutOfMemory as refusal:
