@@ -142,7 +142,10 @@ class DeviceScan:
     """Rows that fail it count for nothing: not as the newest ones, not for the limit, and not in aggregates."""
     limit: RowLimit | None = None
     aggregation: Aggregation | None = None
-    """It needs `RowChoice.ALL`, and goes with neither `limit` nor `resume`. `measurements` has no effect."""
+    """It goes with neither `limit` nor `resume`, and `measurements` has no effect. It needs `RowChoice.ALL`.
+
+    From format 10 on, aggregates of series may choose `WITH_VALUES`. A window without their points may then be missing.
+    """
 
     def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
         """The scan of the devices at some ascending positions. With `resume`, the first position must be 0."""

@@ -262,13 +262,13 @@ class StoreReads:
             self._unpin([files])
 
     def has_summaries(self, device: str, first: int, last: int) -> bool:
-        """True if a range is long, and the database of a device has summaries of some of its times."""
+        """True if a range gains from summaries, and the database of a device has one for some of its times."""
         with self._state.lock:
             known = self._state.schema.devices.get(device)
             if known is None:
                 return False
             timeline = Timeline(known.database, self._state.databases[known.database].files, self.summaries)
-        return timeline.is_long(first, last) and bool(timeline.coverage().between(first, last))
+        return timeline.gains_from_summaries(first, last) and bool(timeline.coverage().between(first, last))
 
     @contextmanager
     def pinned_files(self, database: str) -> Iterator[tuple[FileSet, FileAccess]]:

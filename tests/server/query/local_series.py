@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.paths import is_prefix
 from tests.server.query.guards import Unguarded
 
@@ -50,7 +51,8 @@ def by_scans(store, wanted, bounds, page_cells=PAGE_CELLS):
     aggregators = []
     for database in store.databases():
         scans = planned_scans(series for series in wanted if is_prefix(database, series.device))
-        aggregators.append(ScanAggregator(partial(StoreCursor, store, database, page_cells), scans, condition))
+        open_cursor = partial(StoreCursor, store, database, page_cells)
+        aggregators.append(ScanAggregator(open_cursor, scans, condition, NEWEST_FORMAT))
     return SequentialAggregator(aggregators)
 
 

@@ -207,6 +207,8 @@ def test_devices_without_rows_are_not_opened(history, monkeypatch):
         (replace(EVERYTHING, condition=((),), rows=RowChoice.WITH_VALUES), "choose ALL or NEWEST"),
         (replace(EVERYTHING, limit=RowLimit(0, is_newest=True)), "the limit 0"),
         (replace(aggregated(), rows=RowChoice.NEWEST), "the rows NEWEST"),
+        (replace(aggregated(), rows=RowChoice.WITH_VALUES), "the rows WITH_VALUES"),
+        (replace(aggregated(Partial(PartialFunction.COUNT)), rows=RowChoice.WITH_VALUES), "the rows WITH_VALUES"),
         (replace(aggregated(), resume=5), "a time to resume"),
         (replace(aggregated(), devices=MACHINES[:3]), "3 ascending numbers"),
         (replace(EVERYTHING, aggregation=Aggregation([0, 1, 0, 1], ())), "4 ascending numbers"),

@@ -1,6 +1,6 @@
 """Builds the aggregators that a `SourceChoice` asks for."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from typing import Any
@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.aggregate.aggregators import (
     stored_aggregator,
 )
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
-from iotdb_cluster.server.query.aggregate.scan_plan import Members, planned_scans
+from iotdb_cluster.server.query.aggregate.scan_plan import Members, PlannedScan, planned_scans
 from iotdb_cluster.server.query.aggregate.source_choice import ReadPath, SourceChoice, can_scan
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
@@ -25,7 +25,7 @@ from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
-from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
+from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.types.identity import GroupId
 
@@ -55,7 +55,11 @@ def class_aggregator(
 ) -> Aggregator:
     """An aggregator for a plan of samples. `can_scan_aggregates` must be true."""
     scans = planned_scans(plan.wanted_at(plan.wanted), members)
-    return ScanAggregator(partial(DeviceCursor, finder), scans, scan_condition(condition, plan.series))
+    return _by_scans(finder, scans, scan_condition(condition, plan.series))
+
+
+def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: ScanCondition) -> Aggregator:
+    return ScanAggregator(partial(DeviceCursor, finder), scans, condition, finder.node.cluster.state.format)
 
 
 def aggregator_of(
@@ -83,8 +87,7 @@ def aggregator_of(
         if path is ReadPath.READERS:
             return SequentialAggregator([*map(by_reader, plan.groups[group])])
         if path is ReadPath.SCAN:
-            scanned = scan_condition(choice.condition, plan.series)
-            return ScanAggregator(partial(DeviceCursor, sources.finder), plan.scans_of(group), scanned)
+            return _by_scans(sources.finder, plan.scans_of(group), scan_condition(choice.condition, plan.series))
         if choice.suits_readers:
             why = "a scan cannot test the condition" if can_scan(sources.node) else "the upgrade is not finished"
             log.info("aggregates_fall_back_to_points", group=group, why=why)

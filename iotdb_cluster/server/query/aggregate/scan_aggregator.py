@@ -18,6 +18,7 @@ from iotdb_cluster.storage.columns.runs import Positions, Runs
 from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction, RowChoice
+from iotdb_cluster.types.formats import Feature, supports
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,8 @@ class ScanAggregator:
     _open_cursor: Callable[[DeviceScan], DeviceCursor]
     _planned: Sequence[PlannedScan]
     _condition: ScanCondition
+    _format: int
+    """That of the cluster."""
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """If the members of a class are kept apart, the result of a series has the windows of one after the other."""
@@ -51,13 +54,15 @@ class ScanAggregator:
         """One for each time range of the condition."""
         aggregation = Aggregation(planned.group_of.tolist(), planned.partials, pane_width(grid), origin=grid.first)
         end = int(grid.lasts()[-1])
+        # The rows of other measurements change no result, and may lie in other files. A condition skips them anyway.
+        skips_other_rows = supports(self._format, Feature.AGGREGATES_WITH_VALUES) and not self._condition.values
         for first, last in self._condition.spans:
             yield DeviceScan(
                 devices=planned.devices,
                 measurements=None,
                 first=max(first, grid.first),
                 last=min(last, end),
-                rows=RowChoice.ALL,
+                rows=RowChoice.WITH_VALUES if skips_other_rows else RowChoice.ALL,
                 condition=self._condition.values,
                 aggregation=aggregation,
             )

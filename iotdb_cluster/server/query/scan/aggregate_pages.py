@@ -120,7 +120,8 @@ class _PageAggregator:
 
     def _source(self) -> AggregateSource:
         timeline = self._reader.timeline
-        hour = hour_length(timeline.files.settings) if timeline.is_long(self._scan.first, self._scan.last) else None
+        wants_summaries = timeline.gains_from_summaries(self._scan.first, self._scan.last)
+        hour = hour_length(timeline.files.settings) if wants_summaries else None
         width, origin = self._aggregation.width, self._aggregation.origin
         return cheapest_source(self._functions, width, origin, hour, tests_values=self._filter is not None)
 

@@ -30,7 +30,7 @@ def check_scan(scan: DeviceScan) -> None:
         raise ValueRefused(f"the condition of a scan has {test_count} tests: use at most {SCAN_MAX_TESTS}")
     if scan.condition and scan.rows is RowChoice.WITH_VALUES:
         raise ValueRefused("a scan with a condition chooses the rows WITH_VALUES: choose ALL or NEWEST")
-    if (scan.limit is not None or scan.aggregation is not None) and scan.rows is not RowChoice.ALL:
+    if scan.rows not in _row_choices_of(scan):
         raise ValueRefused(f"a scan with a limit or an aggregation chooses the rows {scan.rows.name}: choose ALL")
     if scan.limit is not None and scan.limit.count < 1:
         raise ValueRefused(f"a scan has the limit {scan.limit.count}: ask for at least one row")
@@ -38,6 +38,16 @@ def check_scan(scan: DeviceScan) -> None:
         if scan.limit is not None or scan.resume is not None:
             raise ValueRefused("a scan with an aggregation has a limit or a time to resume at: leave that out")
         _check_aggregation(scan.aggregation, len(scan.devices))
+
+
+def _row_choices_of(scan: DeviceScan) -> tuple[RowChoice, ...]:
+    if scan.limit is not None:
+        return (RowChoice.ALL,)
+    if scan.aggregation is None:
+        return tuple(RowChoice)
+    partials = scan.aggregation.partials
+    is_about_rows = not partials or any(partial.series is None for partial in partials)
+    return (RowChoice.ALL,) if is_about_rows else (RowChoice.ALL, RowChoice.WITH_VALUES)
 
 
 @lru_cache(8)

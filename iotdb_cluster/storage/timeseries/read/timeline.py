@@ -87,6 +87,10 @@ class Timeline:
         count = most_files or self.files.settings.stretch_files
         return self._border(first, last, count, newest_first=False) is not None
 
+    def gains_from_summaries(self, first: int, last: int) -> bool:
+        """True if a range has many files. Among tiles, even an hour has all files of its span."""
+        return self.is_long(first, last) or any(file.is_tile for file in self.files.between(first, last))
+
     def walk(
         self,
         first: int,
