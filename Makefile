@@ -295,7 +295,7 @@ bench-queries: $(VENV)/.has-test
 bench-history: $(VENV)/.has-test
 	$(BENCH) walk dense series databases late
 	$(BENCH) history --beside duckdb
-	$(BENCH) fifth_year
+	$(BENCH) fifth_year one_tag
 
 bench-moves: $(VENV)/.has-test
 	$(BENCH) moves spread --nodes 3
@@ -307,6 +307,7 @@ bench-peers: $(VENV)/.has-peers
 	$(BENCH) senders --nodes 1 --beside influxdb --seconds 3
 	$(BENCH) everyday --beside questdb
 	$(BENCH) rows --beside etcd --seconds 1.5
+	$(BENCH) one_series --beside clickhouse
 	$(BENCH) mqtt
 
 clean:

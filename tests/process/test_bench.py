@@ -1,6 +1,7 @@
 """The benchmarks run, and notice a wrong answer."""
 
 import json
+import shutil
 import socket
 import subprocess
 import sys
@@ -203,6 +204,11 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "overload",
         "history --beside duckdb",
         "age --only C",
+        "one_series --only C --beside unconverted",
+        "one_tag --only D",
+        pytest.param(
+            "console --only C", marks=pytest.mark.skipif(not shutil.which("chromium"), reason="needs chromium")
+        ),
         "weighted --beside duckdb",
         "records --nodes 1 --only kinds",
         "senders --nodes 1 --only changed",
