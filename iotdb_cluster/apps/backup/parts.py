@@ -56,6 +56,11 @@ class OfferedPart(Part):
     history: RemoteHistory | None = None
     """The offer of a running node."""
 
+    def renew(self) -> None:
+        """Ask the offer for something small, so that its node keeps the files. Raises `RequestError`."""
+        if self.history is not None and self.content.files:
+            drive(self.history.periods(self.content.files[0].database, LEAST_TIME, LEAST_TIME), MonotonicClock())
+
     def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
         """Make a verified copy of one of its files."""
 

@@ -2,13 +2,18 @@
 
 A day is made again if a data file or a deletion that concerns it is new or gone, unless checksums show that its points
 are the same. It is also made again if one of its devices has changed. It is replaced only if it differs.
+
+A saved record is true for all days that it does not call stale. A run first marks the days that it will make, and then
+saves its new record again and again with fewer stale days. So the next run needs no rule for an interrupted one.
 """
 
 import hashlib
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
@@ -27,21 +32,28 @@ from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without, times_within
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
+SAVE_FACTOR = 20
+"""A run works so many times as long as its last save took, before it saves again. A record may have megabytes."""
+RENEW_S = 30
+"""An offer ends if nobody asks it, and the days of one window may take longer than that."""
 _Input = tuple[OfferedPart, DataFile]
+_Window = tuple[list[Span], list[_Input]]
+"""Ascending spans of days that are made together, and all files with times of them."""
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -58,6 +70,10 @@ class _Update:
     changed: set[int] = field(default_factory=set)
     exact: set[str] = field(default_factory=set)
     """The measurements that were found to have an integer that a column of doubles would round."""
+    unmade: set[int] = field(default_factory=set)
+    """The stale days that have a file, and were not made yet."""
+    save_at_s: float = 0
+    renew_at_s: float = field(default_factory=lambda: time.monotonic() + RENEW_S)
 
     def may_have_expired_rows(self, day: int) -> bool:
         return day in self.days and day <= _last_expired_day(self.expired, self.form)
@@ -138,38 +154,53 @@ class Publisher:
             spans = [ALL_DAYS]
         elif before.devices is None:
             update.devices.assume_all_in((min(update.days, default=0), max(update.days, default=0)))
-        # The gaps between the gaps are the same days, sorted and joined.
-        stale = spans_without(spans_without(spans))
+        stale = _joined(spans)
         self.copy.save(path, replace(before, cluster=self._cluster, stale=stale, expired=update.expired))
 
-        windows = _windows(stale, days_of)
-        self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
-        unmade = {day for day in update.days if any(first <= day <= last for first, last in stale)}
-        self.scratch.remove_directory("files")  # another replica has other files under the same names
-        for days, files in windows:
-            streams = [
-                self._rows(part, f"files/{number}", path, files, form.times_of(days))
-                for number, part in enumerate(parts)
-            ]
-            rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
-            for day, tables in by_day(rows, form, self.scratch.root / "spill"):
-                unmade.discard(day)
-                self._make_day(update, day, tables)
-            self.progress.advance(sum(file.rows for _, file in files))
-        for day in sorted(unmade):
-            self._make_day(update, day, ())
-        after = Record(
+        record = Record(
             cluster=self._cluster,
             nodes=sorted(self.source.preferred.items()),
             inputs=inputs,
-            days=sorted(update.days),
-            stale=[],
             columns=self._columns_digest(form),
             expired=update.expired,
-            devices=update.devices.to_record(keeps_deleted=self.copy.keeps_expired),
             periods=periods,
         )
-        self.copy.save(path, after)
+        update.unmade = {day for day in update.days if _meets((day, day), stale)}
+        for day, tables in self._days_with_rows(update, parts, _windows(stale, days_of)):
+            self._make_day(update, day, tables)
+            self._save_if_due(update, record, _common(stale, [(day + 1, GREATEST_TIME)]))
+        # These come last, because an integer of any other day could still change the columns of their expired rows.
+        for day in sorted(update.unmade):
+            self._make_day(update, day, ())
+            self._save_if_due(update, record, [])
+        self._save(update, record, [])
+
+    def _save_if_due(self, update: _Update, record: Record, unread: list[Span]) -> None:
+        if time.monotonic() >= update.save_at_s:
+            self._save(update, record, unread)
+
+    def _save(self, update: _Update, record: Record, unread: list[Span]) -> None:
+        """`unread` are the stale days after the last one that was made. An earlier one stays stale if it had no row."""
+        begun_at_s = time.monotonic()
+        stale = _joined([*unread, *((day, day) for day in update.unmade)])
+        devices = update.devices.to_record(keeps_deleted=self.copy.keeps_expired)
+        self.copy.save(update.path, replace(record, days=sorted(update.days), stale=stale, devices=devices))
+        update.save_at_s = begun_at_s + SAVE_FACTOR * (time.monotonic() - begun_at_s)
+
+    def _days_with_rows(
+        self, update: _Update, parts: Sequence[OfferedPart], windows: Sequence[_Window]
+    ) -> Iterator[tuple[int, Iterator[Any]]]:
+        """The days of the windows at which the cluster has rows, in ascending order, each with its tables."""
+        path, form = update.path, update.form
+        self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
+        self.scratch.remove_directory("files")  # another replica has other files under the same names
+        for days, files in windows:
+            times = list(map(form.times_of, days))
+            streams = [self._rows(part, f"files/{number}", path, files, times) for number, part in enumerate(parts)]
+            rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
+            for day, tables in by_day(_renewing(rows, update, parts), form, self.scratch.root / "spill"):
+                yield day, _renewing(tables, update, parts)
+            self.progress.advance(sum(file.rows for _, file in files))
 
     def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> tuple[_Update, Callable[..., DayFormat]]:
         """Also returns a function that makes the format again for other `exact` measurements."""
@@ -226,14 +257,18 @@ class Publisher:
         )
         return _digest(form.schema.names, form.schema.types, of_series, of_paths, self.copy.keeps_expired, *widened)
 
-    def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
+    def _rows(
+        self, part: OfferedPart, root: str, path: str, inputs: list[_Input], times: list[Span]
+    ) -> Iterator[DeviceRows]:
         """Pull the files of one part among `inputs`, and remove its other ones."""
         directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
         for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
             self.scratch.remove(f"{directory}/{name}")
         for file in files:
             part.pull(file, self.scratch, f"{directory}/{file.name}")
-        return final_rows(self.scratch, root, files, part.content.deletions, part.widened_series(), span, part.buckets)
+        span = times[0][0], times[-1][1]
+        rows = final_rows(self.scratch, root, files, part.content.deletions, part.widened_series(), span, part.buckets)
+        return _only_within(rows, times)
 
     def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:
         """Give a day the rows that the cluster has, and its expired ones. Without any row, it is removed."""
@@ -250,6 +285,38 @@ class Publisher:
             copy.remove_day(path, day)
             update.days.remove(day)
             update.changed.add(day)
+        update.unmade.discard(day)
+
+
+def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[DeviceRows]:
+    """The days between the spans of a window must not be made, because it may lack some of their files."""
+    for rows in pieces:
+        is_wanted = times_within(rows.times, times)
+        if is_wanted is None:
+            yield rows
+        elif is_wanted.any():
+            yield rows.where(is_wanted)
+
+
+def _renewing(items: Iterable[T], update: _Update, parts: Sequence[OfferedPart]) -> Iterator[T]:
+    """Pass items on, and keep the offers alive meanwhile."""
+    for item in items:
+        if time.monotonic() >= update.renew_at_s:
+            for part in parts:
+                # The files of this window are here already. If a later one needs the offer, its pull gets the error.
+                with suppress(RequestError):
+                    part.renew()
+            update.renew_at_s = time.monotonic() + RENEW_S
+        yield item
+
+
+def _joined(spans: Iterable[Span]) -> list[Span]:
+    """The gaps between the gaps are the same days, sorted and joined."""
+    return spans_without(spans_without(spans))
+
+
+def _meets(days: Span, spans: Iterable[Span]) -> bool:
+    return any(days[0] <= last and first <= days[1] for first, last in spans)
 
 
 def _common(some: Iterable[Span], others: Iterable[Span]) -> list[Span]:
@@ -276,20 +343,23 @@ def _input_digest(part: Part, file: DataFile) -> str:
     return _digest(file.digest, file.version, sorted(part.buckets), hiding)
 
 
-def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[tuple[Span, list[_Input]]]:
-    """Divide the stale days into spans, each with the files that it needs."""
+def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window]:
+    """Divide the stale days by the size of their files. A tile has many days, so a gap does not end a window."""
+    files = sorted((file for file, days in days_of.items() if _meets(days, stale)), key=days_of.__getitem__)
+    starts = [BEFORE_CALENDAR]
+    size = 0
+    previous_day = BEFORE_CALENDAR
+    for file in files:
+        day = days_of[file][0]
+        if size > WINDOW_BYTES and day > previous_day:
+            starts.append(day)
+            size = 0
+        size += file[1].size
+        previous_day = day
     windows = []
-    for first, last in stale:
-        files = sorted(
-            (file for file, days in days_of.items() if days[0] <= last and first <= days[1]), key=days_of.__getitem__
-        )
-        starts, size = [first], 0
-        for file in files:
-            if size > WINDOW_BYTES and days_of[file][0] > starts[-1]:
-                starts.append(days_of[file][0])
-                size = 0
-            size += file[1].size
-        for start, end in zip(starts, [*starts[1:], last + 1], strict=True):
-            needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
-            windows.append(((max(start, BEFORE_CALENDAR), min(end - 1, AFTER_CALENDAR)), needed))
+    for start, end in zip(starts, [*starts[1:], AFTER_CALENDAR + 1], strict=True):
+        spans = _common(stale, [(start, end - 1)])
+        near = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
+        if needed := [file for file in near if _meets(days_of[file], spans)]:
+            windows.append((spans, needed))
     return windows
