@@ -1,11 +1,13 @@
 """Lets a generation keep files of the one before it, although the replica that it reads has other files.
 
 Each replica flushes and merges at its own moments. So without this, a backup would copy everything again whenever its
-usual replica is off. The plan is that of all copies (`cluster/transfer/copy_plan.py`): it keeps a period only if its
-checksum equals the replica's. A generation saves the checksums that its replica knew, and computes none itself.
+usual replica is off, or has written its history again as tiles.
+
+The plan is that of all copies (`cluster/transfer/copy_plan.py`): it keeps a period only if its checksum equals the
+replica's. A generation saves the checksums that its replica knew. It computes one only where tiles have replaced files.
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.archive import archived
@@ -16,19 +18,28 @@ from iotdb_cluster.cluster.transfer.pull import is_damage
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
-from iotdb_cluster.types.periods import Checksum, pair_up
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, pair_up
 
 _LARGER_MAX = 2
 """Files are not kept if they are so many times larger than the replica's. Most of their points are then deleted."""
 
+_UNREAD_MAX_BYTES = 256 * MIB
+"""A replica is not asked to read a larger period for its checksum, because that could outlast the request."""
 
-def part_to_save(database: str, offered: OfferedPart, earlier: Iterable[Part], unusable: Container[str]) -> Part:
+ReadChecksums = Callable[[Part, Sequence[Period]], dict[Period, Checksum]]
+"""Computes the checksums of saved periods, and leaves out those that cannot be read."""
+
+
+def part_to_save(
+    database: str, offered: OfferedPart, earlier: Iterable[Part], unusable: Container[str], read: ReadChecksums
+) -> Part:
     """A part with the points of the offer, whose files have their names in the archive.
 
     `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be kept.
     """
     before = next((part for part in earlier if _is_comparable(part, offered)), None)
-    checksums = {} if before is None else _checksums_worth_keeping(database, before, offered)
+    checksums = {} if before is None else _checksums_worth_keeping(database, before, offered, read)
     as_offered = Part(offered.node, archived(offered.content), offered.buckets, offered.checksums)
     if before is None or offered.history is None or not checksums:
         return as_offered
@@ -57,7 +68,7 @@ def _is_comparable(part: Part, offered: Part) -> bool:
     )
 
 
-def _checksums_worth_keeping(database: str, before: Part, offered: Part) -> dict[Period, Checksum]:
+def _checksums_worth_keeping(database: str, before: Part, offered: Part, read: ReadChecksums) -> dict[Period, Checksum]:
     """The checksums of the periods that have files which the offer lacks.
 
     A period is its own key, so with any further deletion its checksum is unknown.
@@ -65,12 +76,25 @@ def _checksums_worth_keeping(database: str, before: Part, offered: Part) -> dict
     digests = {file.digest for file in offered.content.files}
     periods = list(periods_of(before.content.files, deletions_of(database, before.content.deletions)))
     checksums: dict[Period, Checksum] = {}
+    tile_starts = {file.min_time for file in offered.content.files if file.is_tile}
+    unread: list[Period] = []
     for pair in pair_up(periods, offered.periods()):
         is_offered = all(file.digest in digests for period in pair.own for file in period.files)
         is_wasteful = sum(each.size for each in pair.own) > _LARGER_MAX * sum(each.size for each in pair.other)
-        if not (is_offered or is_wasteful):
-            checksums |= {each: before.checksums[each.first] for each in pair.own if each.first in before.checksums}
-    return checksums
+        is_slow = any(each.checksum is None and each.size > _UNREAD_MAX_BYTES for each in pair.other)
+        if is_offered or is_wasteful or is_slow:
+            continue
+        checksums |= {each: before.checksums[each.first] for each in pair.own if each.first in before.checksums}
+        if _may_have_become_tiles(pair, tile_starts):
+            unread += [each for each in pair.own if each.first not in before.checksums]
+    return checksums | read(before, unread)
+
+
+def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Container[int]) -> bool:
+    """False if the replica has points before or after the saved ones. Reading these could only show a difference."""
+    is_covered = (pair.own[0].first, pair.own[-1].last) == (pair.first, pair.last)
+    had_tiles = any(file.is_tile for period in pair.own for file in period.files)
+    return is_covered and not had_tiles and any(each.first in tile_starts for each in pair.other)
 
 
 def _offered_bytes(part: Part, offered: Part) -> int:

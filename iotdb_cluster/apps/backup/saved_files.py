@@ -9,8 +9,13 @@ from contextlib import contextmanager
 from iotdb_cluster.apps.backup.decoded_size import USUAL_BYTES, decoded_bytes
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.history.periods import Period
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.merging import Key
+from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     DECODING_ERRORS,
     Miswritten,
@@ -19,7 +24,10 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
     costs_rows,
     invalid_content_text,
 )
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.precision import LEAST_TIME
 
 FILES = "files"
 
@@ -75,15 +83,35 @@ class SavedFiles:
             self._results[path] = None
 
     def check_size(self, files: Sequence[DataFile]) -> None:
-        """Raise `CommandRefused` if tested, overlapping files need too much memory for a row group of each."""
-        size = USUAL_BYTES
-        for file in files:
-            size += max(0, self._decoded_bytes.get(path_of(file), 0) - USUAL_BYTES)
+        """Raise `CommandRefused` if tested, overlapping files need too much memory for a row group of each.
+
+        A merge goes by device and time. So it has left most tiles of a period before it begins the next one.
+        """
+        large = [file for file in files if self._decoded_bytes.get(path_of(file), 0) > USUAL_BYTES]
+        begun: list[tuple[Key | None, int]] = []
+        for file in sorted(large, key=lambda file: self._keys_of(file)[0]):
+            first, last = self._keys_of(file)
+            begun = [(end, excess) for end, excess in begun if end is None or first <= end]
+            begun.append((last, self._decoded_bytes[path_of(file)] - USUAL_BYTES))
+            size = USUAL_BYTES + sum(excess for _, excess in begun)
             if size > self._decoded_max_mb * MIB:
                 raise CommandRefused(
                     f"{self._where(file)} needs at least {size // MIB} MB of memory for its rows, but the "
                     f"limit is {self._decoded_max_mb} MB. If you trust this backup, raise it with --decoded-max-mb"
                 )
+
+    def _keys_of(self, file: DataFile) -> tuple[Key, Key | None]:
+        """Bounds of the rows of a file; None for no end. Its range of series counts only if the test confirmed it."""
+        if file.series is None or self.known_damage([file]):
+            return ("", LEAST_TIME), None
+        return (file.series.first_device, file.min_time), (file.series.last_device, file.max_time)
+
+    def checksum_of(self, period: Period, widened: WidenedSeries) -> Checksum:
+        """Read the visible points of a saved period. Raises `Corruption`, and `CommandRefused` for its memory."""
+        disk = self._place.disk
+        visible = VisibleFiles(StoreDirectory(disk, FILES, StoreSettings()), period.deletions, widened, lambda: None)
+        with self.reading(period.files):
+            return visible.checksum([(file, load_index(disk, FILES, file)) for file in period.files])
 
     @contextmanager
     def reading(self, files: Sequence[DataFile]) -> Iterator[None]:
