@@ -274,6 +274,11 @@ class Maintenance(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class OrderHistory(Statement):
+    """ORDER HISTORY lets the nodes write the history of earlier releases once more, ordered by series."""
+
+
+@dataclass(frozen=True, slots=True)
 class AcceptReplacement(Statement):
     """ACCEPT REPLACEMENT confirms that a member which was replaced automatically had really lost its directory."""
 

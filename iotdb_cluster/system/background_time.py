@@ -17,6 +17,7 @@ class Work(StrEnum):
     """The kinds of background work. `status` shows the values, also as JSON keys."""
 
     FOLDS = "compaction"
+    ORDERING = "ordering"
     SUMMARIES = "summaries"
     CHECKSUMS = "checksums"
     FILE_CHECKS = "checks"

@@ -66,6 +66,8 @@ class EntryKind(IntEnum):
     """Meta log: an empty node replaces a member by itself, or a person has confirmed that."""
     TAG_KEY_CHANGES = 44
     """Meta log: the tag keys of many paths are claimed or freed."""
+    HISTORY_ORDER = 45
+    """Meta log: a person has asked to order the history of earlier releases by series."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -108,6 +110,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.TIME_BASE: FORMAT_7,
     EntryKind.REPLACEMENT: FORMAT_9,
     EntryKind.TAG_KEY_CHANGES: FORMAT_9,
+    EntryKind.HISTORY_ORDER: FORMAT_10,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

@@ -109,7 +109,7 @@ class Flusher:
             self._flush(reason)
         elif self._is_fence_up():
             self._split_for_fence()
-        elif not self._are_files_needed() and not self._reclaim():
+        elif not self._are_files_needed() and not self._reclaim() and not self._switch_to_tiles():
             self._compact()
 
     def _after_failure(self) -> None:
@@ -156,6 +156,17 @@ class Flusher:
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
+
+    def _switch_to_tiles(self) -> bool:
+        """True if a job has begun that puts the files of an ordered span into the catalog."""
+        job = self._member.store.begin_switch()
+        if job is not None:
+            self.run(job, lambda: self._finish(job))
+        return job is not None
+
+    def look_for_work(self) -> None:
+        """Compaction has left some files alone for a while, and may take them again."""
+        self._compactions.reopen(*Search)
 
     def waiting_space(self) -> Iterator[WaitingSpace]:
         """For any thread."""

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
@@ -25,7 +25,7 @@ from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step
 from iotdb_cluster.protocol.payloads.plans import decode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
-from iotdb_cluster.protocol.payloads.records import read_record
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record
 from iotdb_cluster.protocol.payloads.roster import (
     encode_nodes,
     read_nodes,
@@ -104,6 +104,16 @@ class FormatChange:
         return cls(reader.i32(), reader.text(), read_nodes(reader))
 
 
+@dataclass(frozen=True)
+class HistoryOrder:
+    """The body of a HISTORY_ORDER entry. It needs `Feature.TILES`."""
+
+    is_wanted: Annotated[bool, 1]
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.HISTORY_ORDER, encode_record(self))
+
+
 NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers | ReplacementStep
 SlotStep = PlacementStep | Intent | Progress
 MetaChange = (
@@ -121,6 +131,7 @@ MetaChange = (
     | JobStep
     | PipeStep
     | TimeBase
+    | HistoryOrder
     | DatabasePlan
 )
 
@@ -181,6 +192,8 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_pipe_step, "PIPE", body)
         case EntryKind.TIME_BASE:
             return read_all(TimeBase.read, "TIME_BASE", body)
+        case EntryKind.HISTORY_ORDER:
+            return read_all(partial(read_record, HistoryOrder), "HISTORY_ORDER", body)
         case EntryKind.REPLACEMENT:
             return read_all(partial(read_record, ReplacementStep), "REPLACEMENT", body)
         case _:

@@ -248,6 +248,7 @@ _OWN_KINDS = frozenset(
         EntryKind.PIPE,
         EntryKind.TIME_BASE,
         EntryKind.REPLACEMENT,
+        EntryKind.HISTORY_ORDER,
         EntryKind.TAG_KEY_CHANGES,
     }
 )

@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownD
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded, read_continuous_query_step
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement
@@ -25,7 +26,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
-from iotdb_cluster.protocol.payloads.records import encode_record, read_records
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record, read_records
 from iotdb_cluster.protocol.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.protocol.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
 from iotdb_cluster.storage.partition.placement import Placement
@@ -58,6 +59,7 @@ MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
 REPLACEMENTS_SECTION = "replacements"
+HISTORY_ORDER_SECTION = "history order"
 PIPES_SECTION = "pipes"
 PIPE_NOTES_SECTION = "pipe notes"
 LOST_FILES_SECTION = "lost files"
@@ -117,6 +119,7 @@ def encode_state(state: MetaState) -> bytes:
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         REPLACEMENTS_SECTION: bool(state.replacements) and each(state.replacements, encode_record),
+        HISTORY_ORDER_SECTION: state.orders_earlier_history and encode_record(HistoryOrder(is_wanted=True)),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
@@ -182,6 +185,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, zones=read_all(Zones.read, name, data))
     if name == REPLACEMENTS_SECTION:
         return replace(state, replacements=read_all(partial(read_records, Replacement), name, data))
+    if name == HISTORY_ORDER_SECTION:
+        return replace(state, orders_earlier_history=read_all(partial(read_record, HistoryOrder), name, data).is_wanted)
     if name == TAG_KEYS_SECTION:
         return replace(state, tag_keys=TagKeys.decode(data))
     if name == PRECISION_SECTION and state.bootstrap is not None:

@@ -58,6 +58,7 @@ from iotdb_cluster.cluster.metagroup.entries import (
     DatabasePlan,
     FormatChange,
     GroupMembers,
+    HistoryOrder,
     MetaChange,
     NewMembership,
     NewTagKeys,
@@ -135,6 +136,8 @@ class MetaState:
     zones: Zones = field(default_factory=Zones)
     replacements: tuple[Replacement, ...] = ()
     """The automatic replacement that nobody has confirmed yet, if there is one."""
+    orders_earlier_history: bool = False
+    """True after ORDER HISTORY. The nodes then also order the files from before format 10."""
     time_base: TimeBase | None = None
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
@@ -334,6 +337,9 @@ class MetaState:
                 self.require(Feature.GUARDED_TIME)
                 change.check_follows(self.time_base)
                 return replace(self, time_base=change)
+            case HistoryOrder(is_wanted):
+                self.require(Feature.TILES)
+                return replace(self, orders_earlier_history=is_wanted)
             case DatabasePlan(plan, generations):
                 return self._after_plan(plan, generations, index)
 

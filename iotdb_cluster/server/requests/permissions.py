@@ -201,7 +201,7 @@ class Permissions:
                     raise self.refusal(READ_SCHEMA, [source])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])
-            case sql.Flush() | sql.Maintenance() | sql.AcceptClock() | sql.AcceptReplacement():
+            case sql.Flush() | sql.Maintenance() | sql.AcceptClock() | sql.AcceptReplacement() | sql.OrderHistory():
                 self.require_all()
             case _ if isinstance(statement, account_sql.AccountChange):
                 self._check_account(statement)

@@ -215,6 +215,7 @@ _ALL = _OF_2020 + _table({
     "DROP PIPE": pipes.drop,
     "DROP UNUSED TAG KEYS": lambda reader: sql.DropUnusedTagKeys(reader.patterns()),
     "ALTER PIPE": pipes.alter,
+    "ORDER HISTORY": lambda reader: sql.OrderHistory(),
     "ACCEPT REPLACEMENT": lambda reader: sql.AcceptReplacement(),
     "ACCEPT CLOCK": lambda reader: sql.AcceptClock(reader.timestamp() if reader.accept("AT") else None),
     "KILL QUERY": _kill,

@@ -53,7 +53,10 @@ class _Replica:
 
 
 class HistoryChecks:
-    """The thread of the repairs calls `step`. A replica without others, or before format 9, reads no period."""
+    """The thread of the repairs calls `step`. No period is read before format 9.
+
+    A replica without others reads its periods from format 10 on, so that its backups can recognize them in tiles.
+    """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
         self._context = context
@@ -67,7 +70,8 @@ class HistoryChecks:
 
     def comparison_reports(self) -> dict[NodeId, ComparisonReport]:
         """For any thread."""
-        reports = {NodeId(member.group): replica.rounds.report() for member, replica in self._replicas.items()}
+        compared = [(member, replica) for member, replica in self._replicas.items() if self._compares(member)]
+        reports = {NodeId(member.group): replica.rounds.report() for member, replica in compared}
         return {header: report for header, report in reports.items() if report is not None}
 
     @property
@@ -84,18 +88,21 @@ class HistoryChecks:
         self._read_if_allowed(is_stopping)
         for member, replica in self._replicas.items():
             is_due = clock.now_ms() >= replica.compare_at_ms or member.store.history.disputes.awaits_comparison
-            if is_due and not member.is_closed and not is_stopping():
+            if is_due and self._compares(member) and not member.is_closed and not is_stopping():
                 await self._compare(member, replica, is_stopping)
 
     def _note_replicas(self) -> None:
-        """A replica that has become the only voter has one more round, which ends its disputes."""
         compare_at_ms = self._context.clock.now_ms() + FIRST_COMPARISON_MS
         self._replicas = {
             member: self._replicas.get(member) or _Replica(compare_at_ms, ComparisonRounds(member))
             for member in self._members()
             if member.raft.membership is not None
-            if self._peers_of(member) or member.store.history.disputes.by_database()
+            if self._compares(member) or supports(member.cluster_format, Feature.TILES)
         }
+
+    def _compares(self, member: DataGroupMember) -> bool:
+        """A replica that has become the only voter has one more round, which ends its disputes."""
+        return bool(self._peers_of(member) or member.store.history.disputes.by_database())
 
     def _members(self) -> list[DataGroupMember]:
         return [member for member in self._groups if supports(member.cluster_format, Feature.PERIOD_CHECKSUMS)]

@@ -491,6 +491,8 @@ class RepairController:
             member.step(TransferLeadership())
         if member.raft.is_leader or member.flushing.is_busy or self._maker.hooks.receiver.is_receiving(group):
             return False
+        if not member.store.stop_ordering():
+            return False
         if not all(path in copy.staged or member.store.data_file(path) for path in copy.manifest.paths):
             raise NotClosed("a flush has dropped files that the repair keeps")
         damaged = self._damaged.setdefault(group, DamagedGroup())

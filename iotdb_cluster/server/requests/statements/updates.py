@@ -20,6 +20,7 @@ from iotdb_cluster.server.requests.statements.continuous_queries import Continuo
 from iotdb_cluster.server.requests.statements.data_types import DataTypeChange
 from iotdb_cluster.server.requests.statements.databases import DatabaseStatements
 from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
+from iotdb_cluster.server.requests.statements.history_order import order_history
 from iotdb_cluster.server.requests.statements.inserts import InsertStatements
 from iotdb_cluster.server.requests.statements.replacements import accept_replacement
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
@@ -46,6 +47,7 @@ _AUDITED = (
     | sql.UnsetTtl
     | sql.AcceptClock
     | sql.AcceptReplacement
+    | sql.OrderHistory
     | sql.DropJob
     | sql.DropPipe
     | sql.ClearPipeLosses
@@ -168,6 +170,8 @@ class UpdateExecutor:
                 await self._databases.unset_ttl(path)
             case sql.AcceptClock():
                 await accept_clock(update, statement)
+            case sql.OrderHistory():
+                await order_history(update)
             case sql.AcceptReplacement():
                 await accept_replacement(update)
             case sql.CreateTimeseries():

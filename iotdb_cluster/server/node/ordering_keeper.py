@@ -1,0 +1,198 @@
+"""Orders the history of this node's stores by series (docs/internals/storage.md, "Ordering a span")."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from typing import TypeVar
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.errors import FileDamaged, JobFailed
+from iotdb_cluster.pending import Pending, pause
+from iotdb_cluster.storage.timeseries.jobs.folds import span_of
+from iotdb_cluster.storage.timeseries.jobs.job import Job
+from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits
+from iotdb_cluster.storage.timeseries.store_ordering import OrderingPlan
+from iotdb_cluster.system.background_time import Work
+from iotdb_cluster.types.disk_floors import DiskFloors
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.ttl_rules import rule_for
+
+log = structlog.get_logger()
+
+T = TypeVar("T")
+
+IDLE_MS = 10_000
+
+ROUND_MS = 300_000
+"""The node looks for spans so often. Their files must have been there a round before, so that an import can end."""
+
+POLL_MS = 100
+
+DISK_SHARE = 1 / 20
+"""A span has at most so much of the free space and the data files of the node together."""
+
+TTL_SHARE = 1 / 8
+"""Expired points keep their room until most of their span has expired. So a span lasts at most so much of a TTL."""
+
+ROOM_FACTOR = 2
+"""A job needs room for so many times its inputs. With widened series or bands, the tiles may be larger than these."""
+
+
+class _Stopped(Exception):
+    """The node stops."""
+
+
+class OrderingKeeper:
+    """`run` is driven by a thread of its own. It orders one span at a time, so the groups never compete for room."""
+
+    def __init__(
+        self, context: Context, cluster: ClusterView, groups: DataGroups, offers: OfferedFiles, end: Pending[None]
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._offers = offers
+        self._end = end
+        self._floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
+        self._round_at_ms = 0
+        self._takes_earlier_releases = False
+        self._latest_versions: dict[DataGroupMember, int] = {}
+        self._settled_versions: dict[DataGroupMember, int] = {}
+        """The next version of each store when the round before the present one began."""
+
+    async def run(self) -> None:
+        """Returns soon after `end`."""
+        with suppress(_Stopped):
+            while True:
+                await self._pause(IDLE_MS)
+                if self._may_order and self._has_news():
+                    await self.order_due_spans()
+
+    async def order_due_spans(self) -> None:
+        """Let the databases of all groups take turns, one span each, until none is left that may begin."""
+        has_worked = True
+        while has_worked:
+            has_worked = False
+            self._begin_round_if_due()
+            self._takes_earlier_releases = self._cluster.state.orders_earlier_history
+            databases = [(member, path) for member in list(self._groups) for path in member.store.databases()]
+            self._context.background.note_pending(Work.ORDERING, sum(self._pending_files(*each) for each in databases))
+            for member, database in databases:
+                while wait_ms := self._context.background.wait_ms(Work.ORDERING):
+                    await self._pause(wait_ms)
+                plan = self._plan(member, database)
+                has_worked |= plan is not None and await self._order(member, plan)
+
+    @property
+    def _may_order(self) -> bool:
+        return self._cluster.member is not None and supports(self._cluster.state.format, Feature.TILES)
+
+    def _has_news(self) -> bool:
+        is_newly_asked = self._cluster.state.orders_earlier_history and not self._takes_earlier_releases
+        return is_newly_asked or self._context.clock.now_ms() >= self._round_at_ms
+
+    def _begin_round_if_due(self) -> None:
+        now_ms = self._context.clock.now_ms()
+        if now_ms >= self._round_at_ms:
+            self._round_at_ms = now_ms + ROUND_MS
+            self._settled_versions = self._latest_versions
+            self._latest_versions = {member: member.store.next_version for member in list(self._groups)}
+
+    # ---- the choice
+
+    def _limits(self, member: DataGroupMember, database: str, *, minds_room: bool) -> SpanLimits:
+        state = self._cluster.state
+        free_bytes = self._context.disk.free_bytes()
+        file_bytes = sum(each.store.space.file_bytes for each in list(self._groups))
+        inherited = rule_for(database + BELOW, state.ttl_rules)
+        ttls_ms = [ttl_ms for rule, ttl_ms in state.ttl_rules.items() if rule == inherited or is_prefix(database, rule)]
+        return SpanLimits(
+            most_bytes=DISK_SHARE * (free_bytes + file_bytes),
+            room_bytes=(free_bytes - self._floors.ample_bytes) / ROOM_FACTOR if minds_room else inf,
+            longest=TTL_SHARE * min(ttls_ms, default=inf) * state.precision.per_ms,
+            now=state.precision.from_ns(self._context.clock.wall_ns()),
+            settled_version=self._settled_versions.get(member, -inf),
+        )
+
+    def _pending_files(self, member: DataGroupMember, database: str) -> int:
+        """Spans that wait for room count, too."""
+        with self._context.background.step(Work.ORDERING):
+            spans = member.store.due_spans(database, self._limits(member, database, minds_room=False))
+        return sum(len(due.unordered) for due in spans if self._takes_earlier_releases or not due.is_of_earlier_release)
+
+    def _plan(self, member: DataGroupMember, database: str) -> OrderingPlan | None:
+        # A copy or a backup that reads from this node would keep the old files on the disk beside the tiles.
+        if self._must_wait(member) or len(self._offers):
+            return None
+        limits = self._limits(member, database, minds_room=True)
+        # The store has noted the damage for its repair.
+        with suppress(FileDamaged), self._context.background.step(Work.ORDERING):
+            return member.store.plan_ordering(database, limits, takes_earlier_releases=self._takes_earlier_releases)
+        return None
+
+    def _must_wait(self, member: DataGroupMember) -> bool:
+        """Moves and copies count on the present files, and need the room."""
+        is_copying = any(each.store.history.is_copying for each in list(self._groups))
+        is_moving = bool(self._cluster.state.moves.records) or member.store.has_splits
+        return self._end.done or member.is_closed or member.store.awaited is not None or is_copying or is_moving
+
+    def _must_stop(self, member: DataGroupMember, next_bytes: int) -> bool:
+        """The job never makes the disk so low that expiry stops waiting."""
+        free_bytes = self._context.disk.free_bytes() if next_bytes else member.room.free_bytes()
+        return self._must_wait(member) or free_bytes - next_bytes < self._floors.expiry_wait_bytes
+
+    # ---- one span
+
+    async def _order(self, member: DataGroupMember, plan: OrderingPlan) -> bool:
+        """True if the inputs are gone. Otherwise the span is tried again in a later round."""
+        store, inputs = member.store, plan.choice.files
+
+        def must_stop(next_bytes: int) -> bool:
+            return self._must_stop(member, next_bytes) or store.is_disputed(inputs)
+
+        job = await self._in_turn(lambda: None if member.is_closed else store.begin_ordering(plan, must_stop))
+        if job is None:
+            return False
+        await self._write(job)
+        # The replica switches to the new files as its next job.
+        while store.is_ordering:
+            await self._pause(POLL_MS)
+            if must_stop(0):
+                await self._in_turn(store.stop_ordering)
+        await self._in_turn(member.flushing.look_for_work)
+        is_done = store.data_file(inputs[0].directory_path) is None
+        first, last = span_of(inputs)
+        event = "span_ordered" if is_done else "span_postponed"
+        log.info(event, group=member.group, database=plan.choice.database, first=first, last=last, files=len(inputs))
+        return is_done
+
+    async def _write(self, job: Job) -> None:
+        """`finish` hands a failure to the store, which logs it, pauses the inputs, and keeps it for `status`."""
+        with suppress(JobFailed), self._context.background.step(Work.ORDERING):
+            job.run()
+        with suppress(JobFailed):
+            await self._in_turn(job.finish)
+
+    async def _in_turn(self, work: Callable[[], T]) -> T:
+        result = self._context.runtime.run_in_turn(work)
+        while not result.done:
+            await pause(Deadline.after(self._context.clock, POLL_MS), result)
+            self._check_end()
+        return result.result()
+
+    async def _pause(self, duration_ms: int) -> None:
+        await pause(Deadline.after(self._context.clock, duration_ms), self._end)
+        self._check_end()
+
+    def _check_end(self) -> None:
+        if self._end.done:
+            raise _Stopped
