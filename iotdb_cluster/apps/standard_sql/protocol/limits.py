@@ -27,6 +27,8 @@ MEMORY_PATIENCE_S = 3.0
 """The process exits if its memory is still above the limit so long after it has stopped its queries."""
 MEMORY_EXIT_FACTOR = 1.25
 """The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
+MEMORY_LENT_SHARE = 0.9
+"""No query borrows memory that would take the process beyond this part of its limit."""
 STOP_PATIENCE_S = 2.0
 """A query that runs on so long after its stop is stuck, and loses its permit. Some functions never look for a stop."""
 STUCK_MAX_S = 120.0
@@ -142,7 +144,8 @@ class Watchdog:
         if not self.settings.pg_share_memory:
             return []
         running = [guard.memory for guard in guards if guard.memory is not None and guard.has_permit]
-        return self._shared_memory.divide(running)
+        spare_mb = int(self.settings.pg_memory_limit_mb * MEMORY_LENT_SHARE) - self._used_bytes() // MIB
+        return self._shared_memory.divide(running, spare_mb)
 
     def _check_memory(self, now_s: float) -> bool:
         used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB

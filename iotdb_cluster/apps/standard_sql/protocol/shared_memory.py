@@ -1,5 +1,6 @@
 """Divides the memory of the process among its large queries (docs/internals/standard-sql.md, "Memory")."""
 
+import sys
 from collections.abc import Collection
 
 from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
@@ -29,8 +30,11 @@ class SharedMemory:
         self._large: list[DuckMemory] = []
         """Those with a share. An open cursor keeps its memory between steps, so they need not be running."""
 
-    def divide(self, running: Collection[DuckMemory]) -> list[DuckMemory]:
-        """Set the limits anew. Return those that must stop, because they keep borrowed memory that others need now."""
+    def divide(self, running: Collection[DuckMemory], spare_mb: int = sys.maxsize) -> list[DuckMemory]:
+        """Set the limits anew. Return those that must stop, because they keep borrowed memory that others need now.
+
+        `spare_mb` is how much the process may still grow. Lists of devices and idle connections take memory, too.
+        """
         used_mb = {memory: memory.used_mb() for memory in dict.fromkeys([*self._large, *running])}
         # A query keeps its share while it uses little between two of its phases.
         going_on = set(running).intersection(self._large)
@@ -40,8 +44,9 @@ class SharedMemory:
             memory.try_limit(min(share_mb, memory.limit_mb))
         self._large = [memory for memory in shares_mb if memory in large or memory.limit_mb > self._own_mb]
         # Only the memory that was really given back is lent again.
+        available_mb = min(self._pool_mb, spare_mb + sum(used_mb[memory] for memory in large))
         for memory in large:
-            free_mb = max(0, self._pool_mb - sum(each.limit_mb for each in self._large))
+            free_mb = max(0, available_mb - sum(each.limit_mb for each in self._large))
             if memory.limit_mb < shares_mb[memory]:
                 memory.try_limit(min(shares_mb[memory], memory.limit_mb + free_mb))
         keeping = [memory for memory in large if memory.limit_mb > shares_mb[memory]]

@@ -72,6 +72,12 @@ def test_memory_that_is_not_given_back_is_not_lent_twice(pool):
     assert 100 == second.limit_mb
 
 
+def test_memory_that_the_process_uses_otherwise_is_not_lent(pool):
+    query = Memory(50)
+    pool.divide([query], spare_mb=300)
+    assert 350 == query.limit_mb
+
+
 def test_only_the_borrower_stops_when_the_pool_runs_out():
     watchdog = Watchdog(Settings(query_memory_limit_mb=100), used_bytes=lambda: 0, free_bytes=lambda _: 0)
     large = Memory(50, can_spill=False)
