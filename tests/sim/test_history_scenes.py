@@ -92,7 +92,7 @@ def test_settled_history_gets_its_checksums_before_a_copy_needs_them(monkeypatch
 
 @pytest.mark.long
 def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both(monkeypatch):
-    """The replica that differs does not compare by itself before its copy."""
+    """The replica that differs does not compare by itself before its copy, and misses a write to these times."""
     scene = with_history()
     scene.may_replicas_differ = True
     operator, node = Operator(scene), scene.nodes[2]
@@ -107,11 +107,12 @@ def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both(mo
     member.store.apply(member.applied, InsertPlan(2 * DAY_MS, DEVICES[0], ("v",), ("'flipped in memory'",)))
     scene.write_days(1)
     scene.sql("FLUSH")
-    operator.watch_until(lambda found: f"disagrees with {node.host}" in operator.messages)
+    operator.watch_until(lambda found: "'iotdb-cluster resolve'" in operator.messages)
     assert {"replicas_differ"} == operator.faults_seen
     assert f"different points of {DATABASE}" in operator.messages
 
     scene.crash(node)
+    scene.write(DEVICES[0], [2 * DAY_MS + 1])
     scene.write_until_the_log_is_dropped()
     node.start()
     scene.compare_all_replicas()

@@ -31,7 +31,7 @@ from iotdb_cluster.errors import (
     UnknownGroup,
 )
 from iotdb_cluster.pending import Pending, backoff_ms
-from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, OfferHead
+from iotdb_cluster.protocol.payloads.periods import PAGED_OFFER, DisputedRange, OfferHead
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.storage.partition.slots import slot_of
@@ -92,6 +92,12 @@ def unknown_ranges(member: Member, manifest: Manifest) -> tuple[UnknownRange, ..
     """The ranges that an offer of these files names as unknown."""
     unknown = member.store.history.unknown_ranges(manifest)
     return unknown if unknown and supports(member.cluster_format, Feature.UNKNOWN_RANGES) else ()
+
+
+def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
+    by_database = sorted(member.store.history.disputes.by_database().items())
+    disputed = tuple(DisputedRange(path, span.first, span.last) for path, spans in by_database for span in spans)
+    return disputed if disputed and supports(member.cluster_format, Feature.DISPUTE_VERDICTS) else ()
 
 
 def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
@@ -235,7 +241,7 @@ class SnapshotSender:
         covered = snapshot.covered
         if is_paged:
             offer, head = self._offer_pages(member, snapshot)
-            head = replace(head, log_bytes=log_bytes)
+            head = replace(head, disputed=_disputed_ranges(member), log_bytes=log_bytes)
             return offer, DataSnapshot((), covered.index, covered.term, PAGED_OFFER + encode_record(head))
         slots = file_snapshots(snapshot, self._context.me, only_files=True)
         return self.offer(member, snapshot), DataSnapshot(slots, covered.index, covered.term, snapshot.encode())

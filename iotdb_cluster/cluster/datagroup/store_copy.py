@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.copy_steps import CopySteps
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
-from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeSources, RangeUnavailable, at_hand
+from iotdb_cluster.cluster.transfer.range_sources import Helper, OwnSide, RangeSources, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.cluster.transfer.staging import StagingArea
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, MalformedInput, RequestError
@@ -28,6 +28,7 @@ from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping
@@ -105,6 +106,7 @@ class StoreCopy:
             in_staging: list[DataFile] = []
             try:
                 self._note(self._progress)
+                self._learn_disputes(own.manifest)
                 plan = await self._plan(own.manifest, self._holdings(own.manifest))
                 if may_take_step is not None and not self._fits(plan, own.manifest) and await may_take_step():
                     plan = await self._first_step(plan, own.manifest) or plan
@@ -175,15 +177,25 @@ class StoreCopy:
         # The other half of the room is left to the other groups of this node.
         return replace(plan, manifest=steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2))
 
+    def _learn_disputes(self, own: Manifest) -> None:
+        """This replica may have been away while the others have found their difference."""
+        for database in own.databases:
+            if spans := self._offer.disputed_in(database.path):
+                self._store.history.disputes.add(database.path, spans)
+
     def _range_sources(self, own: Manifest) -> RangeSources:
         history = self._store.history
         # Without its catalog, a store does not know the index of its files. A later one would need its schema.
         is_earlier = history.knows_generations and own.covered.index <= self._offer.manifest.covered.index
-        if self._offer.is_own or not self._offer.unknown or not is_earlier:
+        keeps_side = supports(self._offer.manifest.format, Feature.DISPUTE_VERDICTS)
+        disputed = history.disputes.by_database() if keeps_side else {}
+        if self._offer.is_own or not (self._offer.unknown or disputed) or not is_earlier:
             return RangeSources(self._offer, self._helpers)
         offer = RemoteHistory.of_manifest(own, history.directory)
         own_helper = at_hand(replace(offer, unknown=history.unknown_ranges(own), is_own=True))
-        return RangeSources(self._offer, [own_helper, *self._helpers])
+        intact = replace(offer, unknown=tuple(sorted(history.damaged_ranges(own.files))), is_own=True)
+        own_side = OwnSide(intact, disputed) if disputed else None
+        return RangeSources(self._offer, [own_helper, *self._helpers], own_side=own_side)
 
     def _holdings(self, own: Manifest) -> dict[str, list[Holding]]:
         """The store's own files, then those that earlier attempts have fetched from other members."""

@@ -5,7 +5,7 @@ receiver asks *helpers*: its own store, and other members. They stand at other i
 it has the points of the offer. `tests/models/partial_copy.py` searches these rules.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -16,6 +16,7 @@ from iotdb_cluster.errors import FileDamaged, RequestError
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.timeseries.epochs import is_unchanged
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.periods import Pair, PeriodSummary, overlapping, pair_up, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -81,6 +82,14 @@ class DatabaseSources:
             yield OfferedRun(periods[0].offer, [period.summary for period in periods])
 
 
+@dataclass(frozen=True, slots=True)
+class OwnSide:
+    """The receiver's own store, with its damaged ranges as unknown ones, and the times at which replicas differ."""
+
+    offer: RemoteHistory
+    disputed: Mapping[str, Sequence[Span]]
+
+
 class RangeSources:
     """Asks each helper at most once, and only while a range is left. It keeps its choices, so all plans agree.
 
@@ -88,24 +97,47 @@ class RangeSources:
     because the last round compares them again.
     """
 
-    def __init__(self, offer: RemoteHistory, helpers: Sequence[Helper] = (), *, is_move: bool = False) -> None:
+    def __init__(
+        self,
+        offer: RemoteHistory,
+        helpers: Sequence[Helper] = (),
+        *,
+        is_move: bool = False,
+        own_side: OwnSide | None = None,
+    ) -> None:
         self._offer = offer
         self._helpers = helpers
         self._is_move = is_move
+        self._own_side = own_side
         self._offers: dict[int, RemoteHistory | None] = {}
         self._chosen: dict[str, DatabaseSources] = {}
 
     async def of_database(self, path: str, first: int = LEAST_TIME) -> DatabaseSources:
         """The sources from a time on. Only an offer without unknown ranges has marks that allow a later `first`."""
-        if not self._offer.unknown_in(path):
+        if not self._offer.unknown_in(path) and self._own_side is None:
             return DatabaseSources(await _pieces_of(self._offer, path, first))
         if path not in self._chosen:
             sources = DatabaseSources(await _pieces_of(self._offer, path))
+            if self._own_side is not None and path in self._own_side.disputed:
+                await self._keep_own_side(self._own_side, path, sources)
             for number in range(len(self._helpers)):
                 if sources.unavailable:
                     await self._try_helper(number, path, sources)
             self._chosen[path] = sources
         return self._chosen[path]
+
+    async def _keep_own_side(self, side: OwnSide, path: str, sources: DatabaseSources) -> None:
+        """Only a person decides a dispute. So the receiver keeps its points there, unless it has missed a change."""
+        kept = self._comparable_database(side.offer, path)
+        if kept is None:
+            return
+        pieces: list[_Piece] = []
+        for pair in pair_up(sources.pieces, await _pieces_of(side.offer, path)):
+            is_disputed = bool(overlapping([pair], side.disputed[path]))
+            is_whole = not _unknown_in(pair.other) and not any(overlapping([pair], loss.spans) for loss in kept.losses)
+            keeps = is_disputed and is_whole and self._is_unchanged(side.offer, path, pair)
+            pieces += pair.other if keeps else pair.own
+        sources.pieces = pieces
 
     async def _try_helper(self, number: int, path: str, sources: DatabaseSources) -> None:
         try:

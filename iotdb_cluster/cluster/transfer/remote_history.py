@@ -9,6 +9,7 @@ from iotdb_cluster.protocol.payloads.nodes import read_node
 from iotdb_cluster.protocol.payloads.periods import (
     PAGED_OFFER,
     Detail,
+    DisputedRange,
     HistoryMark,
     OfferHead,
     PeriodsPage,
@@ -25,6 +26,7 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -51,7 +53,8 @@ class RemoteHistory:
     marks: tuple[HistoryMark, ...] = ()
     log_bytes: int = 0
     unknown: tuple[UnknownRange, ...] = ()
-    """These four are as in `OfferHead`."""
+    disputed: tuple[DisputedRange, ...] = ()
+    """These five are as in `OfferHead`."""
     is_own: bool = False
     """True for the receiver's own store, whose files need no copy."""
 
@@ -79,6 +82,8 @@ class RemoteHistory:
         widened = _widened(head.widened)
         if any(each.first > each.last for each in head.unknown) or (head.unknown and head.marks):
             raise MalformedInput("an offer has an impossible unknown range, or marks beside one")
+        if any(each.first > each.last for each in head.disputed):
+            raise MalformedInput("an offer has an impossible disputed range")
         return cls(
             manifest,
             node,
@@ -89,6 +94,7 @@ class RemoteHistory:
             marks=head.marks,
             log_bytes=head.log_bytes,
             unknown=head.unknown,
+            disputed=head.disputed,
         )
 
     @classmethod
@@ -124,6 +130,9 @@ class RemoteHistory:
 
     def unknown_in(self, database: str) -> list[UnknownRange]:
         return [unknown for unknown in self.unknown if unknown.database == database]
+
+    def disputed_in(self, database: str) -> list[Span]:
+        return [Span(each.first, each.last) for each in self.disputed if each.database == database]
 
     def path_of(self, file: DataFile) -> str:
         """Where `readFile` finds a file of `periods_with_files`."""

@@ -42,6 +42,13 @@ class HistoryMark:
 
 
 @dataclass(frozen=True, slots=True)
+class DisputedRange:
+    database: Annotated[str, 1]
+    first: Annotated[int, 2]
+    last: Annotated[int, 3]
+
+
+@dataclass(frozen=True, slots=True)
 class OfferHead:
     """An offer of a store or of a move. Its size follows the schema, but not the history."""
 
@@ -60,6 +67,8 @@ class OfferHead:
     """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
     unknown: Annotated[tuple[UnknownRange, ...], 8] = ()
     """The time ranges for which the node is no source. They need `Feature.UNKNOWN_RANGES`."""
+    disputed: Annotated[tuple[DisputedRange, ...], 9] = ()
+    """For a store: the time ranges in which replicas were found to differ. They need `Feature.DISPUTE_VERDICTS`."""
 
 
 class Detail(IntEnum):

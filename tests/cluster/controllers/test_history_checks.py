@@ -149,6 +149,7 @@ def test_a_copy_keeps_the_merged_files_of_a_peer_that_has_never_compared(replica
     rewrite_all(bench)
     bench.reopen()
     disputed = [path for path, file in zip(bench.data_paths, files_of(bench), strict=True) if file.max_time >= 100]
+    replicas.member.flush(day(1, value=3))
     copy(Source(replicas.member.store, replicas.member.bench.disk), bench.store, bench.disk)
     assert bench.disk.exists(f"damaged/{disputed[0]}")
 

@@ -45,6 +45,19 @@ def test_files_on_which_replicas_disagree_are_kept_aside():
     assert sorted(file.name for file in disputed.files) == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
 
 
+@pytest.mark.parametrize(("missed_day", "value"), [(5, 7), (3, 2)], ids=["of other times", "of the disputed times"])
+def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(missed_day, value):
+    absence = Absence(disk=SimDisk(Random(1)))
+    follower = absence.follower
+    follower.write(day(3, value=7))
+    follower.flush()
+    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    absence.miss(day(3))
+    absence.miss(day(missed_day, value=2))
+    copy(Source(absence.leader.store, absence.leader.disk), follower.store, follower.disk)
+    assert [value, 2] == [follower.store.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
+
+
 def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica():
     absence, path = dispute()
     follower, disk = absence.follower, absence.follower.disk
@@ -62,7 +75,7 @@ def test_other_databases_change_neither_what_is_fetched_nor_what_is_kept_aside()
     follower = absence.follower
     follower.write(SetStorageGroupPlan("root.dropped"), SetStorageGroupPlan("root.equal"))
     follower.flush()
-    absence.miss(SetStorageGroupPlan("root.equal"))
+    absence.miss(SetStorageGroupPlan("root.equal"), day(3, value=2))
     assert [2, 3] == absence.catch_up()
     assert [f"damaged/{path}"] == list(kept_aside(follower.disk))
 
