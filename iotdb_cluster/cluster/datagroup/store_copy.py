@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.copy_limit import CopyLimit
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
 from iotdb_cluster.cluster.transfer.copy_steps import CopySteps
+from iotdb_cluster.cluster.transfer.earlier_files import EarlierFiles
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.range_sources import Helper, OwnSide, RangeSources, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
@@ -85,6 +86,7 @@ class StoreCopy:
         self._staging = StagingArea(context.disk, directory)
         self._report = report
         self._granted_bytes = granted_bytes
+        self._earlier = EarlierFiles(context.disk, store.history, offer.manifest.format, self._note_compared)
         self._progress = SnapshotReport(0)
         self._installed_bytes = 0
         """What the earlier steps of this attempt have fetched."""
@@ -107,9 +109,11 @@ class StoreCopy:
             try:
                 self._note(self._progress)
                 self._learn_disputes(own.manifest)
-                plan = await self._plan(own.manifest, self._holdings(own.manifest))
+                plan = await self._plan(own.manifest, self._with_earlier_files(own.manifest))
                 if may_take_step is not None and not self._fits(plan, own.manifest) and await may_take_step():
-                    plan = await self._first_step(plan, own.manifest) or plan
+                    plan = await self._first_step(plan, own.manifest)
+                else:
+                    self._note_plan(plan)
                 files = _new_files(plan, own.manifest)
                 await self._fetch(plan, files, own.manifest)
                 in_staging = files
@@ -131,7 +135,6 @@ class StoreCopy:
         sources = self._range_sources(own)
         plan = await plan_copy(self._offer, holdings, between_ranges=limit.check_time, range_sources=sources)
         limit.check_size(self._staging.missing_bytes(plan.fetched))
-        self._note_plan(plan)
         return plan
 
     def _note_plan(self, plan: CopyPlan) -> None:
@@ -144,38 +147,43 @@ class StoreCopy:
         self._staging.remove_all_but(_new_files(plan, own))
         return self._staging.missing_bytes(plan.fetched) <= self._usable_bytes(frees_space=_frees_space(plan, own))
 
-    async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
-        """The part of a plan that makes room for the rest. None if the copy must wait."""
-        step = self._step_of(plan, own)
-        if step is not None or not plan.manifest.deletions:
-            return step
-        # The plan keeps files with deleted points. The source may have smaller ones for the same times.
-        waiting = self._progress
-        holdings = {path: list(map(_only_undeleted, each)) for path, each in self._holdings(own).items()}
-        step = self._step_of(await self._plan(own, holdings), own)
-        if step is None:
-            self._note(waiting)
-        return step
+    async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan:
+        """The part of a plan that makes room for the rest. Without one, it is the whole plan, which must wait."""
+        chosen = plan
+        step, needed_bytes = self._step_of(plan, own)
+        if step is None and plan.manifest.deletions:
+            # The plan keeps files with deleted points. The source may have smaller ones for the same times.
+            holdings = {path: list(map(_only_undeleted, each)) for path, each in self._holdings(own).items()}
+            chosen = await self._plan(own, holdings)
+            step, _ = self._step_of(chosen, own)
+        if step is not None:
+            self._note_plan(chosen)
+            return replace(chosen, manifest=step)
+        self._note_plan(plan)
+        self._note(replace(self._progress, freed_bytes=max(0, self._progress.needed_bytes - needed_bytes)))
+        return plan
 
-    def _step_of(self, plan: CopyPlan, own: Manifest) -> CopyPlan | None:
-        """No range is replaced unless all can be."""
+    def _step_of(self, plan: CopyPlan, own: Manifest) -> tuple[Manifest | None, int]:
+        """The next step, if there is room for it, and the room that it requires.
+
+        No range is replaced unless all can be, so such a step requires the room of the later ones, too.
+        """
         steps = CopySteps(
             own, plan.manifest, {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
         )
         if (step := steps.without_deleted_files()) is not None:
-            return replace(plan, manifest=step)
+            return step, 0
         for unknown in plan.unavailable:
             if unknown.cause is UnknownCause.DECAYED and overlapping([unknown], _fetched_in(plan, unknown.database)):
                 raise RangeUnavailable.of(unknown)
-        # A step uses the staged files of its own ranges, and removes the others.
-        files = _new_files(plan, own)
+        # A step uses the staged files of its own ranges, and removes the others. Links have taken no room.
+        files = [file for file in _new_files(plan, own) if file not in self._earlier]
         staged_bytes = _size_of(files) - self._staging.missing_bytes(files)
         needed_bytes = steps.needed_bytes - staged_bytes
         if needed_bytes > self._usable_bytes(frees_space=_frees_space(plan, own)):
-            self._note(replace(self._progress, freed_bytes=max(0, self._progress.needed_bytes - needed_bytes)))
-            return None
+            return None, needed_bytes
         # The other half of the room is left to the other groups of this node.
-        return replace(plan, manifest=steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2))
+        return steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2), needed_bytes
 
     def _learn_disputes(self, own: Manifest) -> None:
         """This replica may have been away while the others have found their difference."""
@@ -215,6 +223,14 @@ class StoreCopy:
                     holdings[database.path].append(self._holding(database, record, checksums))
         return holdings
 
+    def _with_earlier_files(self, own: Manifest) -> dict[str, list[Holding]]:
+        """Later steps do without them. A link could replace an own file of the same bytes again and again."""
+        holdings = self._holdings(own)
+        if own.awaited is None:
+            for database in self._offer.manifest.databases:
+                holdings[database.path] += self._earlier.holdings(database.path, database.widened)
+        return holdings
+
     def _holding(self, database: DatabaseContent, manifest: Manifest, checksums: PeriodChecksums) -> Holding:
         checksum_of = partial(self._checksum, checksums)
         return Holding(database.files, manifest.deletions, checksum_of, checksums.damaged, manifest.recent_deletions)
@@ -225,8 +241,11 @@ class StoreCopy:
         except FileDamaged:
             self._staging.discard_damaged(period.files)
             return None
-        self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
+        self._note_compared(period)
         return checksum
+
+    def _note_compared(self, period: Period) -> None:
+        self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
 
     async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> None:
         """Make the files durable and verified that the store lacks."""
@@ -238,6 +257,9 @@ class StoreCopy:
                 if checksum is not None:
                     self._checksums[path].remember(period, checksum)
         await self._pull(plan, fetched, space_limit)
+        for file in in_staging:
+            if file in self._earlier and not self._context.disk.exists(self._staging.path_of(file)):
+                self._earlier.link(file, self._staging.path_of(file))
         for file in self._last_copies(own, plan):
             keep_aside(self._context.disk, f"{self._store.history.directory}/{file.directory_path}", space_limit.check)
         # This comes last, because a peer may name a dispute while the files are pulled.

@@ -1,5 +1,6 @@
 """Gives a directory to a new node, and keeps the files of the earlier one in a subdirectory. Nothing is deleted."""
 
+import re
 from collections.abc import Iterator, Sequence
 from itertools import count
 
@@ -14,9 +15,18 @@ The log moves first. After a crash, the earlier node then cannot take part witho
 """
 OWN_FILES = (IDENTITY_FILE, *OWN_DIRECTORIES)
 
+_EARLIER_NODE = re.compile(r"left-[\w-]+")
+
 
 def has_files_of_node(disk: Disk) -> bool:
     return any(map(disk.exists, OWN_FILES))
+
+
+def earlier_stores(disk: Disk) -> list[str]:
+    """The directories of the data groups of all earlier nodes."""
+    parents = [f"{name}/data" for name in disk.list_directory("") if _EARLIER_NODE.fullmatch(name)]
+    stores = [(parent, name) for parent in filter(disk.exists, parents) for name in disk.list_directory(parent)]
+    return [f"{parent}/{name}" for parent, name in stores if name.removeprefix("-").isdecimal()]
 
 
 def is_partly_aside(disk: Disk, identifier: NodeId) -> bool:

@@ -97,6 +97,8 @@ class StoreHistory:
         self.disputes = Disputes(place.disk, place.directory)
         self.knows_generations = True
         """False if the store has lost its catalog. No data file names the generation of its database."""
+        self.usable_earlier_files: dict[str, bool] = {}
+        """For the path of each file of an earlier node that a copy has tested, whether it may be linked."""
         self._copies: list[object] = []
 
     @property

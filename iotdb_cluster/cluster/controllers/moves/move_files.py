@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.transfer.earlier_files import EarlierFiles
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, SpaceLimit, pull_file, pulled_bytes
 from iotdb_cluster.errors import Busy, DiskNearlyFull
@@ -51,6 +52,8 @@ class Fetch:
     pace: Pace
     damaged: tuple[DataFile, ...] = ()
     """They are verified once more, although they were sound when they arrived."""
+    earlier: EarlierFiles | None = None
+    """The plan may have chosen some of these."""
 
 
 class MoveCopier:
@@ -84,8 +87,10 @@ class MoveCopier:
             return fetch
         store = fetch.member.store
         plan = MovePlan(store, fetch.move, fetch.source.history, fetch.progress, is_local=fetch.source.is_local)
-        source = await plan.applied_to(fetch.source, partial(self._give_way, fetch))
-        return replace(fetch, source=source, damaged=plan.damaged_in(source.content))
+        disk, cluster_format = self._context.disk, fetch.member.cluster_format
+        earlier = EarlierFiles(disk, store.history, cluster_format, fetch.progress.note_comparison)
+        source = await plan.applied_to(fetch.source, earlier, partial(self._give_way, fetch))
+        return replace(fetch, source=source, damaged=plan.damaged_in(source.content), earlier=earlier)
 
     async def fetch(self, fetch: Fetch) -> None:
         """Raise `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged one is damaged."""
@@ -95,6 +100,10 @@ class MoveCopier:
         missing = {file.directory_path for file in staging.missing(content)}
         offered = zip(content.files, fetch.source.paths, strict=True)
         new = {file: path for file, path in offered if file.directory_path in missing}
+        for file, path in list(new.items()):
+            if not path and fetch.earlier is not None and file in fetch.earlier:
+                fetch.earlier.link(file, staging.path_of(file))
+                del new[file]
         if not all(new.values()):
             raise Busy(f"a staged file of move {fetch.move} was removed after it was compared")
         progress.total_bytes = content.size_bytes

@@ -7,6 +7,7 @@ from functools import partial
 from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyProgress, PlannedOffer
 from iotdb_cluster.cluster.controllers.moves.sources import MoveSource
 from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, Holding, plan_copy
+from iotdb_cluster.cluster.transfer.earlier_files import EarlierFiles
 from iotdb_cluster.cluster.transfer.history_marks import MARK_MAX_COUNT
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
@@ -38,10 +39,13 @@ class MovePlan:
             for database in offer.manifest.databases
         }
 
-    async def applied_to(self, source: MoveSource, give_way: Callable[[], Awaitable[None]]) -> MoveSource:
+    async def applied_to(
+        self, source: MoveSource, earlier: EarlierFiles, give_way: Callable[[], Awaitable[None]]
+    ) -> MoveSource:
         """The offer with the files that together have its points. Those that are here already have no path."""
         range_sources = RangeSources(self._offer, source.helpers, is_move=True)
-        plan = await plan_copy(self._offer, self._holdings(), between_ranges=give_way, range_sources=range_sources)
+        holdings = self._with_earlier_files(earlier)
+        plan = await plan_copy(self._offer, holdings, between_ranges=give_way, range_sources=range_sources)
         content = MoveContent(plan.manifest.covered, plan.manifest.databases, plan.manifest.deletions)
         check_digests(content)
         self._remember_checksums(plan)
@@ -55,6 +59,15 @@ class MovePlan:
     def damaged_in(self, content: MoveContent) -> tuple[DataFile, ...]:
         """The files of a planned content whose staged copies the comparison has found damaged."""
         return tuple(file for file in content.files if file.directory_path in self._checksums[file.database].damaged)
+
+    def _with_earlier_files(self, earlier: EarlierFiles) -> dict[str, list[Holding]]:
+        """Only the first round looks at them. Their deletions stay out, since they would hit the target's buckets."""
+        holdings = self._holdings()
+        if not self._is_local and self._progress.last_copied is None:
+            for path in self._checksums:
+                for holding in earlier.holdings(path, self._offer.widened):
+                    holdings.setdefault(path, []).append(replace(holding, deletions=(), recent_deletions=()))
+        return holdings
 
     def _holdings(self) -> dict[str, list[Holding]]:
         last = self._progress.last_copied
