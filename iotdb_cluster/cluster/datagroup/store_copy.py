@@ -158,6 +158,8 @@ class StoreCopy:
             step, _ = self._step_of(chosen, own)
         if step is not None:
             self._note_plan(chosen)
+            # The step brings the source's records of lost files. Later steps could not tell that these are new.
+            self._keep_last_copies(own, chosen, self._space_limit(0, frees_space=False))
             return replace(chosen, manifest=step)
         self._note_plan(plan)
         self._note(replace(self._progress, freed_bytes=max(0, self._progress.needed_bytes - needed_bytes)))
@@ -260,8 +262,7 @@ class StoreCopy:
         for file in in_staging:
             if file in self._earlier and not self._context.disk.exists(self._staging.path_of(file)):
                 self._earlier.link(file, self._staging.path_of(file))
-        for file in self._last_copies(own, plan):
-            keep_aside(self._context.disk, f"{self._store.history.directory}/{file.directory_path}", space_limit.check)
+        self._keep_last_copies(own, plan, space_limit)
         # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
@@ -325,6 +326,10 @@ class StoreCopy:
                 is_lacking = any(each.first <= file.max_time and file.min_time <= each.last for each in lacking)
                 if is_lacking or file.directory_path in damaged:
                     yield file
+
+    def _keep_last_copies(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
+        for file in self._last_copies(own, plan):
+            keep_aside(self._context.disk, f"{self._store.history.directory}/{file.directory_path}", space_limit.check)
 
     def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
         """Nobody knows which replica is right, so this one's points must survive the copy."""

@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown
 from iotdb_cluster.pending import drive
+from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.backlog import Span
@@ -50,7 +51,12 @@ class SmallDisk(MemoryDisk):
 
     @property
     def used_bytes(self):
-        return sum(len(data) for path, data in self.files.items() if ".parquet" in path)
+        return sum({id(data): len(data) for path, data in self.files.items() if ".parquet" in path}.values())
+
+    def link(self, old, new):
+        self.files[new] = self.files[old]
+        self.durable[new] = self.durable[old]
+        return True
 
     def free_bytes(self):
         return MIB // 2 + self.capacity_bytes - self.used_bytes
@@ -168,12 +174,24 @@ def test_disputed_files_make_no_room_because_they_are_kept():
     assert scene.follower.store.awaited is None
 
 
-def test_damaged_files_wait_for_their_step():
+def test_a_damaged_file_waits_for_its_step():
     scene = with_prices()
-    for file in files_of(scene.follower):
-        scene.follower.disk.files[f"{DIRECTORY}/{file.directory_path}"][50] ^= 1
-        scene.follower.store.note_damage(file.directory_path, "a flipped bit")
+    path = files_of(scene.follower)[0].directory_path
+    scene.follower.disk.files[f"{DIRECTORY}/{path}"][50] ^= 1
+    scene.follower.store.note_damage(path, "a flipped bit")
     assert len(scene.copy()) > 1
+
+
+def test_a_file_that_the_source_has_lost_is_kept_even_if_a_later_step_replaces_it():
+    scene = with_prices()
+    lost, last_copy = (
+        next(file for file in files_of(bench) if file.min_time == 0) for bench in (scene.leader, scene.follower)
+    )
+    scene.leader.disk.remove(f"{DIRECTORY}/{lost.directory_path}")
+    set_aside(scene.leader.disk, DIRECTORY)
+    scene.leader.reopen()
+    assert len(scene.copy()) > 1
+    assert scene.follower.disk.exists(f"damaged/{DIRECTORY}/{last_copy.directory_path}")
 
 
 def test_an_incomplete_store_is_no_source_and_ends_its_copy_with_a_later_offer():
