@@ -51,7 +51,7 @@ class Flush(Step):
 
 
 class Rest(Step):
-    """Time passes, so folds, joins, summaries and the comparisons of replicas get their turn."""
+    """Time passes, so folds, summaries and the comparisons of replicas get their turn."""
 
     def play(self, run):
         run.cluster.finish_folds()

@@ -2,7 +2,7 @@
 
 from dataclasses import MISSING, dataclass, fields
 
-from tests.sim.stories import background, changes, questions, recipes, twins, writes
+from tests.sim.stories import background, changes, ordering, questions, recipes, twins, writes
 from tests.sim.stories.dice import Dice
 from tests.sim.stories.meetings import WORK
 from tests.sim.stories.setup import Setup
@@ -126,6 +126,7 @@ def _scheduled(history, dice, setup):
     work_weights = dice.swarm({kind: weight for kind, weight in BACKGROUND.items() if kind.suits(setup)})
     flush_share = dice.uniform(0.3, 0.9)
     summary_share = dice.choice((0, 0.5, 0.9, 0.9))
+    order_share = dice.choice((0, 0.2, 0.5))
     work_share = dice.uniform(0.05, 0.3)
     question_share = dice.choice((0.1, 0.8, 0.8, 0.8))
 
@@ -137,6 +138,8 @@ def _scheduled(history, dice, setup):
         yield from with_question(step)
         if dice.chance(flush_share):
             yield from with_question(background.Flush.draw(dice))
+        if dice.chance(order_share):
+            yield from with_question(ordering.Order.draw(dice))
         if dice.chance(summary_share):
             yield background.Summarize()
         while dice.chance(work_share):
