@@ -5,9 +5,7 @@ from contextlib import contextmanager
 from enum import StrEnum
 from math import ceil
 from threading import Lock
-
-from iotdb_cluster.clock import Clock
-from iotdb_cluster.types.identity import GroupId
+from typing import Protocol
 
 TIME_SHARE = 0.25
 """In the long run, all background work together takes at most this part of the time of one core."""
@@ -26,7 +24,11 @@ class Work(StrEnum):
 CREDIT_MS = {Work.FOLDS: 600_000}
 """The debt up to which a kind goes on without a pause. Late points slow queries down until they are folded."""
 
-_Account = tuple[Work, GroupId | None]
+_Account = tuple[Work, int | None]
+
+
+class _Clock(Protocol):
+    def now_ms(self) -> int: ...
 
 
 class BackgroundTime:
@@ -40,24 +42,24 @@ class BackgroundTime:
     Otherwise the replica that asks most often would get all the time.
     """
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: _Clock) -> None:
         self._clock = clock
         self._lock = Lock()
         self._debts_ms: dict[_Account, float] = {}
         self._paid_at_ms = 0
         self._pending_files: dict[Work, int] = {}
 
-    def wait_ms(self, work: Work, group: GroupId | None = None) -> int:
+    def wait_ms(self, work: Work, group: int | None = None) -> int:
         """The least time until the next step; 0 if it may begin now. Ask again afterwards."""
         with self._lock:
             self._pay()
             excess_ms = self._debts_ms.get((work, group), 0) - CREDIT_MS.get(work, 0)
         return max(0, ceil(excess_ms / TIME_SHARE))
 
-    def allows(self, work: Work, group: GroupId | None = None) -> bool:
+    def allows(self, work: Work, group: int | None = None) -> bool:
         return self.wait_ms(work, group) == 0
 
-    def charge(self, work: Work, spent_ms: int, group: GroupId | None = None) -> None:
+    def charge(self, work: Work, spent_ms: int, group: int | None = None) -> None:
         """Record a step that has just ended."""
         with self._lock:
             self._pay()
