@@ -12,6 +12,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_ex
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file
+from iotdb_cluster.cluster.transfer.range_sources import RangeSources
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
@@ -55,6 +56,8 @@ class OfferedPart(Part):
     """Returns some bytes of a file from an offset on."""
     history: RemoteHistory | None = None
     """The offer of a running node."""
+    range_sources: RangeSources | None = None
+    """The replicas that serve the time ranges of `history`."""
 
     def renew(self) -> None:
         """Ask the offer for something small, so that its node keeps the files. Raises `RequestError`."""

@@ -45,7 +45,8 @@ def part_to_save(
         return as_offered
     holding = Holding(before.content.files, before.content.deletions, checksums.get, unusable)
     try:
-        plan = drive(plan_copy(offered.history, {database: [holding]}, {database}), MonotonicClock())
+        planning = plan_copy(offered.history, {database: [holding]}, {database}, range_sources=offered.range_sources)
+        plan = drive(planning, MonotonicClock())
     except RequestError as error:
         if not is_damage(error):
             raise

@@ -1,9 +1,8 @@
 """Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
-from operator import attrgetter
 from time import sleep
 from typing import Any, Protocol, TypeVar
 
@@ -15,15 +14,18 @@ from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, plan_copy
+from iotdb_cluster.cluster.transfer.pull import is_damage
+from iotdb_cluster.cluster.transfer.range_sources import RangeSources, RangeUnavailable
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode
+from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.storage.partition.moves import GroupSlots
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.membership import Membership
 
 T = TypeVar("T")
 Work = Callable[[OfferedPart], None]
@@ -94,6 +96,7 @@ class _Offer:
     history: RemoteHistory
     slots: GroupSlots
     dropped: set[str]
+    range_sources: RangeSources
 
 
 class RunningCluster:
@@ -168,24 +171,17 @@ class RunningCluster:
             self._offers.remove(offer)
             raise SlotMoving(f"{path} moves to other nodes")
         self._in_use = offer
-        manifest, checksums = drive(self._listed(offer.history, path), MonotonicClock())
-        content = content_in(manifest, self.state, path, buckets)
+        wanted = {path} if has_database(offer.history.manifest, self.state, path) else set()
+        plan = drive(plan_copy(offer.history, {}, wanted, range_sources=offer.range_sources), MonotonicClock())
+        checksums = {period.first: checksum for period, checksum in plan.periods.get(path, ()) if checksum is not None}
+        content = content_in(plan.manifest, self.state, path, buckets)
         # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
         if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.databases):
             self._doubtful.add(path)
+        read = partial(self._read, offer, plan)
         return OfferedPart(
-            offer.node, content, buckets, checksums, read=partial(self._read, offer), history=offer.history
+            offer.node, content, buckets, checksums, read=read, history=offer.history, range_sources=offer.range_sources
         )
-
-    async def _listed(self, history: RemoteHistory, path: str) -> tuple[Manifest, dict[int, Checksum]]:
-        """The manifest of an offer with the files of one database, and the known checksums of its periods."""
-        head = history.manifest
-        summaries = await history.periods(path) if has_database(head, self.state, path) else []
-        periods = await history.periods_with_files(path, summaries) if summaries else []
-        files = sorted((file for period in periods for file in period.files), key=attrgetter("version", "name"))
-        databases = tuple(replace(each, files=tuple(files)) for each in head.databases if each.path == path)
-        checksums = {each.first: each.checksum for each in summaries if each.checksum is not None}
-        return replace(head, databases=databases), checksums
 
     def _served(self, offer: _Offer, path: str) -> Buckets:
         """The offer decides, because the database may have been spread or moved since `state`."""
@@ -200,15 +196,34 @@ class RunningCluster:
         answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None, True)
         self.preferred[group] = answer.node
         history = RemoteHistory.of(answer.snapshot, self._ask)
-        self._offers.append(_Offer(group, answer.node, history, slots_in(history.manifest.context), self._dropped()))
+        slots = slots_in(history.manifest.context)
+        membership, _ = Membership.decode(history.manifest.context)
+        others = sorted(membership.all_voters - {answer.node})
+        sources = RangeSources(history, [partial(self._helper, path, bucket, node, history) for node in others])
+        self._offers.append(_Offer(group, answer.node, history, slots, self._dropped(), sources))
         return self._offers[-1]
+
+    async def _helper(self, path: str, bucket: int, node: int, offer: RemoteHistory) -> RemoteHistory:
+        answer = self._calls.call("backupOffer", path, node, bucket or None, True)
+        history = RemoteHistory.of(answer.snapshot, self._ask)
+        # The directory names the group. After a move, the indexes would be those of another log.
+        if answer.node != node or history.directory != offer.directory:
+            raise Unreachable(f"node {node} does not offer its files of {path}")
+        return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:
         page: bytes = self._calls.call("backupPeriods", node.identifier, request)
         return page
 
-    def _read(self, offer: _Offer, file: DataFile, offset: int) -> bytes:
+    def _read(self, offer: _Offer, plan: CopyPlan, file: DataFile, offset: int) -> bytes:
         self._in_use = offer
-        path = offer.history.path_of(file)
-        chunk: bytes = self._calls.call("backupRead", offer.node, path, offset, timeout_ms=READ_TIMEOUT_MS)
+        node, path = plan.sources[file.directory_path]
+        assert node is not None, "an offer with files names its node"
+        try:
+            chunk: bytes = self._calls.call("backupRead", node.identifier, path, offset, timeout_ms=READ_TIMEOUT_MS)
+        except RequestError as error:
+            for unknown in plan.unavailable if is_damage(error) else ():
+                if unknown.first <= file.min_time <= unknown.last:
+                    raise RangeUnavailable.of(unknown) from error
+            raise
         return chunk

@@ -1,7 +1,8 @@
 """The directories of stopped nodes as the source of a backup. Nothing in them is changed.
 
 Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the newest
-undamaged one is taken. If all are damaged, what is left of the newest one is saved.
+one that a node could open is taken, and the others serve its damaged time ranges. If none can be opened, what is left
+of the newest one is saved.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -9,11 +10,12 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from iotdb_cluster.apps.backup.parts import OfferedPart, content_in, uncovered
+from iotdb_cluster.apps.backup.parts import OfferedPart, content_in, has_database, uncovered
 from iotdb_cluster.apps.backup.rescue.damaged_group import GroupRescue
 from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta, rescue_meta
 from iotdb_cluster.apps.backup.rescue.directory import read_directory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
+from iotdb_cluster.apps.backup.rescue.ranges import RangeRescue
 from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_log, meta_state_of, replicas_in
 from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
 from iotdb_cluster.apps.backup.sources import Work
@@ -110,7 +112,36 @@ class StoppedNodes:
         return parts
 
     def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
-        """Take the buckets from the newest replica whose files of this database are undamaged."""
+        """Take the buckets from the newest replica that has all their points, by itself or with the others."""
+        newest = self._newest[group]
+        if len(self._replicas.get(group, ())) > 1 and newest is not self._rescued.get(group):
+            holders = [each for each in self._readable(group) if self._holds_all(group, each, path, region)]
+            if len(holders) > 1 and holders[0] is newest:
+                return [self._use_ranges(path, group, region, holders, work)]
+        return self._use_replicas(path, group, region, work)
+
+    def _holds_all(self, group: GroupId, replica: ReplayedGroup, path: str, region: frozenset[int]) -> bool:
+        return has_database(replica.manifest, self.state, path) and region.issubset(self._ranks(group, replica, path))
+
+    def _use_ranges(
+        self, path: str, group: GroupId, region: frozenset[int], replicas: Sequence[ReplayedGroup], work: Work
+    ) -> OfferedPart:
+        """If each combination lacks rows, that of the newest replica is saved."""
+        rescue = RangeRescue(path, NodeId(group), replicas, self._scratch, self.findings)
+        taken = next((each for each in replicas if not rescue.combined(each).lost), replicas[0])
+        combined = rescue.combined(taken)
+
+        def read(file: DataFile, offset: int) -> bytes:
+            return read_stored(self._scratch, combined.paths[file.directory_path], offset, PULL_BYTES)
+
+        part = OfferedPart(taken.node, content_in(combined.manifest, self.state, path, region), region, read=read)
+        work(part)
+        rescue.report(combined, self.state.precision)
+        self._note_newer_damaged(group, taken)
+        return part
+
+    def _use_replicas(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
+        """For buckets without a second holder. Each comes from the newest replica whose files are undamaged."""
         parts: list[OfferedPart] = []
         has_met_damage = group in self._rescued
 
@@ -206,7 +237,9 @@ class StoppedNodes:
             original = damage.path.removeprefix(f"{place}/")
             self.findings.note_damage(replica.disk.root, Corruption(original, damage.offset, damage.what))
             return None
-        return ReplayedGroup(replica.node, replica.disk.root, directory, copy.slots.states, manifest)
+        return ReplayedGroup(
+            replica.node, replica.disk.root, directory, copy.slots.states, manifest, copy.store.history
+        )
 
     def _rescue(self, group: GroupId) -> ReplayedGroup:
         if group not in self._rescued:

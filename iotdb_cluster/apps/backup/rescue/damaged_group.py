@@ -62,7 +62,7 @@ class GroupRescue:
         manifest = self._replay(copy, covered)
         self._report_log(covered, last_flush, manifest)
         slots = copy.slots.states if self._is_exact else None
-        return ReplayedGroup(self._source.node, self._source.disk.root, self._copy, slots, manifest)
+        return ReplayedGroup(self._source.node, self._source.disk.root, self._copy, slots, manifest, copy.store.history)
 
     # -- the files
 

@@ -15,6 +15,7 @@ from iotdb_cluster.storage.partition.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_history import StoreHistory
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import NodeId
@@ -32,6 +33,7 @@ class ReplayedGroup:
     slots: GroupSlots | None
     """None if damage has made them uncertain."""
     manifest: Manifest
+    history: StoreHistory
 
 
 def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str) -> None:
