@@ -6,6 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import Corruption
 from tests.apps.backup.conftest import Server, command
 from tests.damage.history import files_of
@@ -26,15 +27,18 @@ def brought_back(node: RunningNode) -> Iterator[str | None]:
         node.start()
     except Corruption as refusal:
         advice = words_of("(?:check|backup)", str(refusal))
+        refused = files_of(node.directory)
+        assert all(refused.get(name) == data for name, data in before.items() if not name.startswith("raft/"))
     else:
         try:
             wait_for(lambda: node.is_ready, "the node is ready")
-            yield None
+            if not ask_report(node.meta_address).damaged_groups:
+                yield None
+                return
+            status = " ".join(command("status", "--meta", "{}:{}".format(*node.meta_address)).out.split())
         finally:
             node.stop()
-        return
-    refused = files_of(node.directory)
-    assert all(refused.get(name) == data for name, data in before.items() if not name.startswith("raft/"))
+        advice = words_of("check", status.replace("DATA_DIR", f'"{node.directory}"'))
     checked = command("check", node.directory)
     assert (1, advice) == (checked.status, words_of("(?:check|backup)", checked.out))
     done = command(*advice)

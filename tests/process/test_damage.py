@@ -5,7 +5,6 @@ from contextlib import suppress
 import numpy as np
 import pytest
 
-from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
@@ -53,10 +52,7 @@ def test_a_damaged_data_file_is_set_aside_and_pulled_again(cluster_of, run_comma
     assert (1, True) == (checked.returncode, f"damaged: {name}, offset " in checked.stdout)
 
     cluster.start_node(node)
-    groups = len(ask_report((cluster.nodes[0].ip, cluster.nodes[0].meta_port)).groups)
-    wait_for(
-        lambda: (report := ask_report((node.ip, node.meta_port))) and groups == len(report.groups), "the repair", 60
-    )
+    wait_for(lambda: not damaged.exists(), "the repair", 60)
     cluster.wait_until_ready()
     with SeriesReader((node.ip, node.meta_port)) as reader:
         series = reader.read(SERIES)
@@ -79,7 +75,7 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
         # Reads find the damage; the regular check would come in a month.
         with suppress(RequestError), SeriesReader((node.ip, node.meta_port)) as reader:
             reader.read(SERIES)
-        return aside.exists()
+        return aside.exists() and not damaged.exists()
 
     wait_for(is_repaired, "the repair")
     cluster.wait_until_ready()
@@ -89,7 +85,7 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
     assert node.process.poll() is None
 
 
-def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is_set_aside(
+def test_without_another_replica_a_damaged_data_file_is_a_fault_until_it_is_set_aside(
     cluster_of, run_command, tmp_path
 ):
     cluster = cluster_of(1, log_keep_entries=20)
@@ -101,12 +97,10 @@ def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is
     cluster.stop()
     flip_a_byte(data_files(node)[0])
     cluster.start_node(node)
-    assert 2 == node.process.wait(120)
-    last = (node.directory / "output.txt").read_text().strip().splitlines()[-1]
-    assert "checksum" in last
-    assert data_files(node)[0].name in last
-    assert "offset" in last
-    assert "--set-aside" in last
+    cluster.wait_until_ready()
+    status = run_command("status", "--meta", f"{node.ip}:{node.meta_port}")
+    assert "--set-aside" in status.stdout
+    cluster.stop()
 
     done = run_command("check", "--set-aside", str(node.directory))
     assert (0, True) == (done.returncode, "rows of root.weather, now in" in done.stdout), done.stdout + done.stderr

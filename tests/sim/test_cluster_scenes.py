@@ -231,8 +231,8 @@ def test_a_damaged_data_file_is_set_aside_and_pulled_again(which: int) -> None:
     ]
     victim.disk.flip_somewhere(chosen)
     victim.start()
-    assert len(victim.node.groups) == groups - 1
-    scene.run_until(lambda: None if len(victim.node.groups) == groups else "not repaired", 60_000, "the repair")
+    assert len(victim.node.groups) == (groups if chosen.endswith(".parquet") else groups - 1)
+    scene.run_until(lambda: "not repaired" if victim.node.report().damaged_groups else None, 60_000, "the repair")
     assert f"damaged/{chosen}" in victim.disk.files()
     scene.write_everywhere()
     scene.check_everything()
@@ -253,9 +253,8 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(
     starts = victim.starts
     files = [name for name in victim.disk.files() if name.startswith(f"data/{group}/root.") and ".parquet" in name]
     victim.disk.flip_somewhere(files[0])
-    scene.run_until(
-        lambda: None if f"damaged/{files[0]}" in victim.disk.files() else "not repaired", 60_000, "the repair"
-    )
+    scene.run_until(lambda: "not repaired" if files[0] in victim.disk.files() else None, 60_000, "the repair")
+    assert f"damaged/{files[0]}" in victim.disk.files()
     scene.settle()
     assert victim.node.groups.get(group).raft._state.knows_meta, "its votes depend on the removed nodes"
     scene.write_everywhere()

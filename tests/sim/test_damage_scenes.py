@@ -123,7 +123,7 @@ def test_one_of_two_replicas_is_repaired_after_both_have_restarted(monkeypatch: 
             scene.write_until_taken(database)
         for node in scene.nodes:
             node.crash(power_loss=True)
-    damage_all_files(damaged, group)
+    damaged.disk.flip_somewhere(f"data/{group}/manifest")
 
     for node in scene.nodes:
         node.start()

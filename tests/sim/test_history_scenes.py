@@ -57,7 +57,7 @@ def test_a_damaged_file_is_repaired_without_the_others(is_off):
         scene.until(scene.is_undamaged)
         scene.compare_all_replicas()
     assert served.bytes < scene.bytes_at(node) / 2
-    assert node.disk.exists(f"damaged/{path}") is not is_off
+    assert node.disk.exists(f"damaged/{path}")
 
 
 @pytest.mark.parametrize("prefix", ["manifest", "files-"])

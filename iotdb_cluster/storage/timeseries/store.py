@@ -13,7 +13,8 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.jobs.opening import (
     catalog_from_footers,
-    damage_at_start,
+    keep_unnamed_files,
+    missing_files,
     open_catalog,
     surviving_catalog,
     with_latest_indexes,
@@ -58,8 +59,8 @@ class GroupStore(StoreOrdering):
         """Open the store in a directory. It is empty if the directory does not exist. An older format is converted.
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
-        offset if the catalog, the schema or the footer of a recent file is damaged, or if a file is missing.
-        `check_file` reads the rest.
+        offset if the catalog or the schema is damaged. A missing data file, or a damaged footer of a recent one, only
+        shows in `damage`. `check_file` reads the rest.
         The files must cover the entry `at_least`, because the log has dropped it.
         Without the `caches` of a node, the store has its own.
         """
@@ -68,6 +69,8 @@ class GroupStore(StoreOrdering):
         catalog = open_catalog(StoreDirectory(disk, directory, settings), at_least)
         store = cls(disk, directory, settings, submit, catalog, caches or NodeCaches(settings))
         store._load()
+        if store.damage is not None:
+            keep_unnamed_files(store._place, catalog)
         # This comes last, because a rescue may need the files that the manifest of a damaged store does not name.
         remove_leftovers(disk, directory, catalog.root, [*store._files, *catalog.other_paths])
         return store
@@ -94,11 +97,12 @@ class GroupStore(StoreOrdering):
         store = cls(disk, directory, settings, submit, catalog, NodeCaches(settings))
         store.history.knows_generations = surviving is not None
         store._place.empty_directories.close()
-        store._place.health.damaged.update(damage_at_start(place, store._catalog))
+        store._place.health.damaged.update(missing_files(place, store._catalog))
         return store
 
     def _load(self) -> None:
         self._catalog = with_latest_indexes(self._catalog, self._access, self._place.settings.start_files)
+        self._place.health.damaged.update(missing_files(self._place, self._catalog))
         self._place.health.unchecked.update(self._files)
         self._state.restore(self._catalog, load_schema(self._place.disk, self._place.directory, self._manifest.schema))
         self._widened = self._state.schema.widened

@@ -176,8 +176,6 @@ def named(node, pattern):
         ("raft/*.log", 10),
         ("raft/*.log", 0.3),
         ("raft/*.log", 0.6),
-        ("data/*/root.kept/*", 0.5),
-        ("data/*/root.kept/*", 4),
         ("data/*/manifest*", 0.5),
         ("identity", 0.5),
     ],
@@ -195,7 +193,7 @@ def test_a_damaged_file_refuses_the_start_and_is_named_with_the_offset(stopped, 
         found = re.search(r"offset (\d+)", message)
         assert found
         assert int(found[1]) <= offset
-        assert ("--set-aside" if path.suffix == ".parquet" else f"--from-dir {stopped.directory}") in message
+        assert f"--from-dir {stopped.directory}" in message
     finally:
         path.write_bytes(whole)
 

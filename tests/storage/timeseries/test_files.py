@@ -65,9 +65,9 @@ def parquet_of(bench: Any) -> str:
     return str(bench.disk.root / file.path)
 
 
-@pytest.mark.parametrize(("number", "fault"), [(errno.EIO, Corruption), (errno.EMFILE, StorageFailure)])
+@pytest.mark.parametrize("number", [errno.EIO, errno.EMFILE])
 def test_a_bad_sector_in_a_data_file_is_damage_to_that_file(
-    flushed: Any, monkeypatch: pytest.MonkeyPatch, number: int, fault: type[Exception]
+    flushed: Any, monkeypatch: pytest.MonkeyPatch, number: int
 ) -> None:
     path, read = parquet_of(flushed), RealDisk.read
 
@@ -77,8 +77,11 @@ def test_a_bad_sector_in_a_data_file_is_damage_to_that_file(
         return read(disk, name, offset, length)
 
     monkeypatch.setattr(RealDisk, "read", refused)
-    with pytest.raises(fault, match=Path(path).name):
-        flushed.reopen()
+    if number == errno.EIO:
+        assert path.endswith(flushed.opened().damage.path)
+    else:
+        with pytest.raises(StorageFailure, match=Path(path).name):
+            flushed.reopen()
 
 
 def test_pandas_opens_a_data_file_as_it_is(flushed: Any) -> None:
@@ -224,16 +227,16 @@ def test_many_columns_make_small_row_groups(bench_over: Any, limits: dict[str, i
 
 
 @pytest.mark.parametrize("place", [0, 40, -9, -1])
-def test_a_damaged_file_is_refused_with_its_name_and_place(bench: Any, place: int) -> None:
+def test_a_start_notes_a_damaged_file_with_its_name_and_place(bench: Any, place: int) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, list(np.arange(1000.0)))}, list(range(1000))))
     bench.flush()
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][place] ^= 4
-    with pytest.raises(Corruption) as refused:
-        bench.opened()
-    assert f"{path}, offset 0: " in str(refused.value)
-    assert "iotdb-cluster status" in str(refused.value)
+    store = bench.opened()
+    assert f"{path}, offset 0: " in str(store.damage)
+    with pytest.raises(FileDamaged, match="iotdb-cluster status"):
+        read_all(store, "root.sg.d.a")
     assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
 
 
@@ -407,7 +410,7 @@ def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.Mo
     assert bench.store.damage is None
 
 
-def test_a_missing_file_and_a_short_one_are_refused(bench: Any) -> None:
+def test_a_start_notes_a_missing_file_and_a_short_one(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
     bench.flush()
@@ -415,11 +418,12 @@ def test_a_missing_file_and_a_short_one_are_refused(bench: Any) -> None:
     whole = bench.disk.files[path]
     for damaged in (whole[:-1], whole + b"x"):
         bench.disk.files[path] = damaged
-        with pytest.raises(Corruption, match=path):
-            bench.opened()
+        assert path == bench.opened().damage.path
     del bench.disk.files[path]
-    with pytest.raises(Corruption, match=f"{path}, offset 0: the file is missing"):
-        bench.opened()
+    store = bench.opened()
+    assert f"{path}, offset 0: the file is missing" in str(store.damage)
+    with pytest.raises(FileDamaged, match=path):
+        read_all(store, "root.sg.d.a")
 
 
 def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:

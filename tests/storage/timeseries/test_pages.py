@@ -54,11 +54,15 @@ def test_a_start_refuses_an_outdated_root_and_deletes_nothing():
     assert_refused_unchanged(bench, first_page)
 
 
-def test_a_start_refuses_a_missing_old_file():
+@pytest.mark.parametrize("renamed", [".parquet", "root.sg"])
+def test_a_start_notes_a_missing_old_file_and_keeps_it_if_it_was_only_renamed(renamed):
     bench = aged(PARTITIONS)
     oldest = bench.data_paths[0]
-    del bench.disk.files[oldest]
-    assert_refused_unchanged(bench, oldest)
+    other = oldest.replace(renamed, f"{renamed}.old")
+    bench.disk.rename(oldest, other)
+    bench.reopen()
+    assert oldest == bench.store.damage.path
+    assert bench.disk.exists(f"damaged/{other}")
 
 
 def test_the_damaged_footer_of_an_old_file_is_found_when_it_is_first_read():

@@ -15,47 +15,44 @@ from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.jobs.move_staging import recorded_moves
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
+from iotdb_cluster.storage.timeseries.parquet.aside import move_aside
 from iotdb_cluster.storage.timeseries.parquet.catalog import PAGE_PREFIX, Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess
 from iotdb_cluster.storage.timeseries.parquet.usable import (
-    Miswritten,
     check_content,
     check_footer,
 )
 from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX
 from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex
+from iotdb_cluster.types.paths import ROOT
 
 log = structlog.get_logger()
 
 
 def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
-    """The catalog of a directory, which has all of its files. Format 1 is converted. Raise `Corruption`."""
+    """The catalog of a directory. Format 1 is converted. Raise `Corruption`."""
     disk, directory = place.disk, place.directory
     stored = current_list(disk, directory, place.settings, at_least)
     if isinstance(stored, Manifest) and stored.version != MANIFEST_VERSION:
         remove_leftovers(disk, directory, stored)
         stored = migrate(place, stored)
-    present = set(data_files_in(disk, directory))
-    for file in stored.files:
-        if file.directory_path not in present:
-            raise Corruption(f"{directory}/{file.directory_path}", 0, "the file is missing", WAY_OUT)
     return Catalog.of(stored, place.settings) if isinstance(stored, Manifest) else stored
 
 
 def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Catalog:
     """Load the indexes of the latest files, which most queries and merges need, and complete their facts.
 
-    Raise `Corruption` if one of their footers has decayed. The other files are verified when they are first read.
+    Damage in one of their footers is noted. The other files are verified when they are first read.
     """
     incomplete: dict[str, list[tuple[DataFile, DataFile]]] = {}
     root = catalog.root
     for file in _latest_files(catalog, count):
         try:
             index = check_footer(access.opened.disk, access.opened.directory, file)
-        except Miswritten as damage:
-            # The other replicas may have such a file, too. If all refused to open, none could serve or repair another.
+        except Corruption as damage:
+            # The other replicas may be damaged, too. If all refused to open, none could serve or repair another.
             access.opened.note_damage(file.directory_path, damage)
             continue
         access.keep_index(file, index)
@@ -126,15 +123,22 @@ def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:
     return replace(catalog, root=replace(catalog.root, next_file=max(catalog.root.next_file, last_file + 1)))
 
 
-def damage_at_start(place: StoreDirectory, catalog: Catalog) -> dict[str, Corruption]:
-    """All data files that would keep a store from opening, by their paths in its directory."""
+def missing_files(place: StoreDirectory, catalog: Catalog) -> dict[str, Corruption]:
+    """The data files that a catalog names in vain, by their paths in its directory."""
+    present = set(data_files_in(place.disk, place.directory))
+    missing = [file.directory_path for file in catalog.files if file.directory_path not in present]
+    return {path: Corruption(f"{place.directory}/{path}", 0, "the file is missing", WAY_OUT) for path in missing}
+
+
+def keep_unnamed_files(place: StoreDirectory, catalog: Catalog) -> None:
+    """Move aside what a start would remove from the directories of databases, because the store has damage.
+
+    A missing file may only have been renamed, and the inputs of a merge may have the rows of its damaged result.
+    """
     disk, directory = place.disk, place.directory
-    present = set(data_files_in(disk, directory))
-    missing = [file for file in catalog.files if file.directory_path not in present]
-    damage: dict[str, Corruption] = {}
-    for file in [*missing, *_latest_files(catalog, place.settings.start_files)]:
-        try:
-            check_footer(disk, directory, file)
-        except Corruption as error:
-            damage[file.directory_path] = error
-    return damage
+    named = {file.directory_path for file in catalog.files}
+    moves = set(recorded_moves(disk, directory))
+    for database in (name for name in disk.list_directory(directory) if name.startswith(f"{ROOT}.")):
+        for name in disk.list_directory(f"{directory}/{database}"):
+            if f"{database}/{name}" not in named and move_of(name) not in moves:
+                move_aside(disk, f"{directory}/{database}/{name}")
