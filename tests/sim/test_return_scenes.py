@@ -84,7 +84,7 @@ def test_the_receiver_loses_its_power_at_ever_later_writes(group_count):
     for steps in range(5, 120, 3):
         scene.absent.crash_at_step(steps)
         scene.run_ms(3_000)
-        scene.crash(scene.absent)
+        scene.absent.crash(power_loss=True)
         scene.absent.start()
         was_incomplete |= any(member.store.awaited for member in scene.absent.node.groups)
     assert was_incomplete
