@@ -15,7 +15,7 @@ from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCach
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
-from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles
+from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles, related_sets
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
@@ -51,6 +51,10 @@ class PeriodChecksums:
 
     def keys(self, period: Period) -> set[bytes]:
         """The keys of the cache that are worth keeping for a period."""
+        tiles = [replace(period, files=(file,)) for file in period.files if file.is_tile]
+        return {key for part in (period, *tiles) for key in self._own_keys(part)}
+
+    def _own_keys(self, period: Period) -> set[bytes]:
         whole = replace(period, deletions=())
         return {period.key(self.conversions), whole.key(self.conversions), period.key(b"")}
 
@@ -63,11 +67,14 @@ class PeriodChecksums:
         self._cache.put(period.key(self.conversions), checksum)
 
     def remember_proved(self, written: FileChecksums, files: FileSet) -> None:
-        """Take the checksums of a job's new files, where these are whole periods. They need no conversion."""
+        """Take the checksums of a job's new files, where these are tiles or whole periods. They need no conversion."""
         for period in periods_of(written, ()):
+            parts = [replace(period, files=(file,)) for file in period.files if file.is_tile]
             if len(files.between(period.first, period.last)) == len(period.files):
-                checksum = sum(map(written.__getitem__, period.files), Checksum())
-                for key in self.keys(period):
+                parts.append(period)
+            for part in parts:
+                checksum = sum(map(written.__getitem__, part.files), Checksum())
+                for key in self._own_keys(part):
                     self._cache.put(key, checksum)
 
     def computed(self, period: Period, check_stop: Callable[[], None] = lambda: None) -> Checksum:
@@ -93,6 +100,10 @@ class PeriodChecksums:
         return {device: keys for keys, members in classes.items() for device in members & devices}
 
     def _read(self, period: Period, files: Sequence[Indexed], check_stop: Callable[[], None]) -> Checksum:
+        # A late point or a rewrite changes one tile of a large period. The others keep checksums of their own.
+        if any(file.is_tile for file in period.files) and len(sets := list(related_sets(files))) > 1:
+            parts = [replace(period, files=tuple(file for file, _ in related)) for related in sets]
+            return sum((self.computed(part, check_stop) for part in parts), Checksum())
         for file in period.files:
             # Parquet's own checksums leave out the headers of pages, and a bad sector under a mapping kills the node.
             with self._noticing_damage(file) as path:

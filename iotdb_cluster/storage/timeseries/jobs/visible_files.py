@@ -60,7 +60,7 @@ class VisibleFiles:
         """Later files replace the points of earlier ones. Raise `FileDamaged`, or what `check_stop` raises."""
         selection = selection or Selection.all_of(files)
         total = Checksum()
-        for related in _related_sets(files):
+        for related in related_sets(files):
             for names in self._bands(related, selection.names):
                 total += self._checksum_of_band(related, replace(selection, names=names))
         return total
@@ -88,7 +88,7 @@ class VisibleFiles:
         return total
 
 
-def _related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
+def related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
     """Only files with common times, devices and measurements can replace each other's points. Sets keep their order."""
     spans = [(file.min_time, file.max_time) for file, _ in files]
     for _, _, overlapping in overlapping_sets(sorted(range(len(files)), key=spans.__getitem__), spans.__getitem__):
