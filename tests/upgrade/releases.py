@@ -76,6 +76,19 @@ class Release:
         return subprocess.Popen([sys.executable, *map(str, arguments)], cwd=self.tree, env=environment, **more)
 
 
+@dataclass(frozen=True)
+class ShortPartitions(Release):
+    """Its nodes have partitions of so many cells. Those of the present tree order their spans within seconds."""
+
+    cells: int
+
+    def python(self, *arguments, **more):
+        if arguments[:2] == ("-m", "iotdb_cluster"):
+            script = "quick_ordering.py" if self.tree == PROJECT else "short_partitions.py"
+            arguments = (Path(__file__).with_name(script), self.cells, *arguments[2:])
+        return super().python(*arguments, **more)
+
+
 def free_ports(host, count):
     with ExitStack() as stack:
         return [stack.enter_context(socket.create_server((host, 0))).getsockname()[1] for _ in range(count)]
@@ -100,6 +113,7 @@ class Machine:
 
     def start(self, release, seeds, *, joins=False, is_auto=False, **settings):
         settings.setdefault("replica_num", min(3, len(seeds)))
+        settings.setdefault("disk_reserve_mb", 16)
         settings |= {
             "local_ip": self.host,
             "local_meta_port": self.meta_port,
@@ -107,7 +121,6 @@ class Machine:
             "local_client_port": self.client_port,
             "seed_nodes": ",".join(f"{seed.host}:{seed.meta_port}:{seed.data_port}" for seed in seeds),
             "data_dir": str(self.data),
-            "disk_reserve_mb": 16,
             "ttl_check_interval_ms": 1_000,
         }
         if release.format > 1:

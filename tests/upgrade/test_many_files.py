@@ -2,7 +2,6 @@
 
 import signal
 from contextlib import ExitStack
-from pathlib import Path
 
 import numpy as np
 import pyarrow as pa
@@ -13,7 +12,7 @@ from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from tests.process.clusters import all_written
 from tests.process.conftest import wait_for
 from tests.process.small_disks import fill_to_80_percent, small_disk
-from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
+from tests.upgrade.releases import PROJECT, Machine, Release, ShortPartitions, kill_all, wait_until_settled
 from tests.upgrade.test_real_releases import assert_nothing_is_lost, command, restart, steady_writers, upgrade_of
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_200)]
@@ -23,16 +22,7 @@ PARTITION_MS = 86_400_000 // 1_024
 BEGIN_MS = 18_000 * 86_400_000
 TIMES = np.add.outer(BEGIN_MS + PARTITION_MS * np.arange(PARTITIONS), np.arange(ROWS))
 VALUES = np.random.default_rng(1).random((PLCS, PARTITIONS, ROWS))
-SETTINGS = {"segment_max_mb": 4, "log_keep_mb": 4}
-
-
-class ShortPartitions(Release):
-    """Its nodes give each of the flushes below a partition."""
-
-    def python(self, *arguments, **more):
-        if arguments[:2] == ("-m", "iotdb_cluster"):
-            arguments = (Path(__file__).with_name("short_partitions.py"), PLCS * ROWS, *arguments[2:])
-        return super().python(*arguments, **more)
+SETTINGS = {"disk_reserve_mb": 5, "segment_max_mb": 4, "log_keep_mb": 4}
 
 
 def write_history(machine):
@@ -59,8 +49,8 @@ def file_count(machine):
 
 
 def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_killed(tmp_path):
-    old = ShortPartitions(Release.unpacked(FORMAT_8, tmp_path).tree, FORMAT_8)
-    new = ShortPartitions(PROJECT, NEWEST_FORMAT)
+    old = ShortPartitions(Release.unpacked(FORMAT_8, tmp_path).tree, FORMAT_8, PLCS * ROWS)
+    new = ShortPartitions(PROJECT, NEWEST_FORMAT, PLCS * ROWS)
     machines = first, second, _ = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in (1, 2, 3)]
     with ExitStack() as stack:
         for machine in machines:
@@ -84,6 +74,8 @@ def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_ki
             restart(machine, new, machines, **SETTINGS)
             wait_for(all_written(writers, 20), "writes go on", 120)
         wait_for(lambda: upgrade_of(first)[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
+        with Session(first.address, dialect="current") as session:
+            session.execute("ORDER HISTORY")
         wait_for(lambda: file_count(second) < 1_900, "the migration has begun", 300)
         second.stop(signal.SIGKILL)
         assert file_count(second) > 600, "the kill came after the migration"

@@ -49,6 +49,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport
 from iotdb_cluster.server.node.directory import NodeDirectory
 from iotdb_cluster.server.node.meta_start import MetaStart
+from iotdb_cluster.server.node.ordering_keeper import OrderingKeeper
 from iotdb_cluster.server.node.reports.reporting import node_report
 from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.node.wiring import Controllers
@@ -370,6 +371,10 @@ class ClusterNode:
     async def keep_summaries(self) -> None:
         """Write the summaries of old files; runs beside `live`, and returns soon after `end`."""
         await SummaryKeeper(self.context, self.cluster, self.groups, self._end).run()
+
+    async def order_history(self) -> None:
+        """Write old spans again as tiles; runs beside `live`, and returns soon after `end`."""
+        await OrderingKeeper(self.context, self.cluster, self.groups, self.offered_files, self._end).run()
 
     async def compute_windows(self) -> None:
         """Run continuous queries, and expire points; runs beside `live`, and returns soon after `end`."""

@@ -37,6 +37,9 @@ ROUND_MS = 300_000
 
 POLL_MS = 100
 
+LEAST_AGE_MS = 26 * 3_600_000
+"""A span waits so long after its end. A daily backup then has all its points, and need not copy the tiles."""
+
 DISK_SHARE = 1 / 20
 """A span has at most so much of the free space and the data files of the node together."""
 
@@ -119,7 +122,7 @@ class OrderingKeeper:
             most_bytes=DISK_SHARE * (free_bytes + file_bytes),
             room_bytes=(free_bytes - self._floors.ample_bytes) / ROOM_FACTOR if minds_room else inf,
             longest=TTL_SHARE * min(ttls_ms, default=inf) * state.precision.per_ms,
-            now=state.precision.from_ns(self._context.clock.wall_ns()),
+            ended_before=state.precision.from_ns(self._context.clock.wall_ns()) - LEAST_AGE_MS * state.precision.per_ms,
             settled_version=self._settled_versions.get(member, -inf),
         )
 

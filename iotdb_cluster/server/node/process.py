@@ -132,6 +132,7 @@ class NodeProcess:
                 ("moves", self._node.move_slots),
                 ("files", self._node.look_after_files),
                 ("summaries", self._node.keep_summaries),
+                ("ordering", self._node.order_history),
                 ("continuous_queries", self._node.compute_windows),
             )
         }

@@ -12,6 +12,7 @@ from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT
+from iotdb_cluster.types.messages.slow_queries import ORDER_HISTORY_ADVICE
 from iotdb_cluster.types.precision import Precision
 
 CONSISTENCY_STRONG = "strong"
@@ -169,7 +170,8 @@ class QueryContext:
             raise self._ended
         if self.deadline.has_passed(now_ms):
             raise QueryTooLong(
-                f"no rows within {self._timeout_ms} ms ({QUERY_TIMEOUT} or the client's timeout): ask for less at once"
+                f"no rows within {self._timeout_ms} ms ({QUERY_TIMEOUT} or the client's timeout): "
+                f"ask for less at once. {ORDER_HISTORY_ADVICE}"
             )
 
     def track_memory(self, owner: object, size_bytes: int) -> None:

@@ -449,6 +449,7 @@ class SimNode:
         self.run(process.node.live(), self._live_ended)
         self.run(process.node.look_after_files(), self._work_ended)
         self.run(process.node.keep_summaries(), self._work_ended)
+        self.run(process.node.order_history(), self._work_ended)
         self.run(process.node.compute_windows(), self._work_ended)
         if self.moves is not None:
             self.run(process.node.move_slots(), self._work_ended)

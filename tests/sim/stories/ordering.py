@@ -55,7 +55,7 @@ class _EagerKeeper(OrderingKeeper):
         self.has_ended = True
 
     def _limits(self, *arguments, **options):
-        return replace(super()._limits(*arguments, **options), settled_version=inf)
+        return replace(super()._limits(*arguments, **options), settled_version=inf, ended_before=inf)
 
     async def _write(self, job):
         await self._pause(self._job_ms)

@@ -7,6 +7,7 @@ import pytest
 
 from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
+from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.ordering import spans, tile_rows
 from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits
 from iotdb_cluster.storage.timeseries.parquet import writer
@@ -17,6 +18,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten, check_wh
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.plans import (
     DeletePlan,
     DeleteStorageGroupPlan,
@@ -108,7 +110,7 @@ def test_a_device_that_is_too_large_for_a_tile_is_cut_by_time():
         ({"longest": 4}, []),
         ({"most_bytes": 100}, []),
         ({"room_bytes": 100}, []),
-        ({"now": 31}, [(0, 15)]),
+        ({"ended_before": 31}, [(0, 15)]),
         ({"settled_version": 8}, [(0, 15)]),
     ],
 )
@@ -252,7 +254,7 @@ def test_what_happens_meanwhile_counts(event, is_switched, is_written):
 def test_a_crash_repeats_one_span():
     bench = pumps()
     before = all_points(bench)
-    order(bench, now=31)
+    order(bench, ended_before=31)
     run(begin_ordering(bench.store))
     assert unnamed_files(bench)
     bench.reopen()
@@ -276,6 +278,23 @@ def test_a_late_point_rewrites_only_its_own_tile_at_the_next_sweep():
     assert 1 == order(bench)
     assert 1 == len(before - set(bench.data_paths)) == len(set(bench.data_paths) - before)
     assert expected == all_points(bench)
+
+
+def test_the_checksum_of_a_span_with_a_late_point_reads_only_its_tile():
+    bench, unordered = pumps(), pumps()
+    order(bench)
+    for each in (bench, unordered):
+        overwrite(each, "pump1", 20, -1)
+        each.flush()
+
+    def total_of(each):
+        periods, checksums = periods_with_checksums(each)
+        return sum(map(checksums.computed, periods), Checksum())
+
+    expected = total_of(unordered)
+    with patch.object(VisibleFiles, "checksum", autospec=True, side_effect=VisibleFiles.checksum) as reads:
+        assert expected == total_of(bench)
+    assert [2] == [len(call.args[1]) for call in reads.call_args_list]
 
 
 def test_a_deletion_rewrites_only_its_own_tile():

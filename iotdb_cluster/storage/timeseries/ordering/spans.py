@@ -37,7 +37,7 @@ class SpanLimits:
     room_bytes: float = inf
     """No job takes more. Only late points can make it take more than `most_bytes`."""
     longest: float = inf
-    now: float = inf
+    ended_before: float = inf
     """A span must have ended by this time. A stray timestamp in the future must not make it look complete."""
     settled_version: float = inf
     """Files from this version on are so new that more points may follow, as during an import."""
@@ -177,7 +177,7 @@ class _SpanSearch:
         first, last = span
         is_long = partition_count >= settings.least_span_partitions or last - first + 1 >= settings.precision.per_day
         is_large = _cells_of(files) >= _LEAST_PARTITION_SHARE * settings.partition_cells
-        has_ended = last < min(self._limits.now, self._files.max_time)
+        has_ended = last < min(self._limits.ended_before, self._files.max_time)
         return is_long and is_large and has_ended and self._have_settled(files)
 
     def _has_late_work(self, files: Sequence[DataFile]) -> bool:

@@ -1,0 +1,16 @@
+"""Like `short_partitions.py`, for a node that orders its small spans within seconds."""
+
+import sys
+
+from iotdb_cluster.__main__ import main
+from iotdb_cluster.cluster.controllers.repairs import history_checks
+from iotdb_cluster.server.node import ordering_keeper
+from tests.upgrade.short_partitions import shorten_partitions
+
+if __name__ == "__main__":
+    cells = int(sys.argv[1])
+    shorten_partitions(cells, tile_cells=2 * cells, band_points=cells // 32)
+    history_checks.ROUND_MS = 2_000
+    ordering_keeper.ROUND_MS = 2_000
+    ordering_keeper.IDLE_MS = 200
+    sys.exit(main(sys.argv[2:]))
