@@ -1,0 +1,183 @@
+"""A real node stores a wrong value. An operator follows the advice, and every replica ends with the chosen points."""
+
+import os
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from random import Random
+from threading import Event
+
+import pytest
+
+from iotdb_cluster import Session
+from iotdb_cluster.client.admin.series import SeriesReader
+from iotdb_cluster.client.admin.status import ask_cluster
+from tests.certificates import as_settings, issued
+from tests.process.clusters import has_settled, log_of, report_of, running
+from tests.process.conftest import PROJECT, wait_for
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+METER = "root.plant.meter"
+RIGHT, WRONG = 4711.25, 4712.25
+DAY_MS = 86_400_000
+
+
+def meta_address(node):
+    return f"{node.ip}:{node.meta_port}"
+
+
+class Plant:
+    def __init__(self, cluster, run_command, switch, **tls):
+        self.cluster = cluster
+        self.points = {}
+        self._run_command = run_command
+        self._switch = switch
+        self._tls = tls
+        self.session = Session([(node.ip, node.client_port) for node in cluster.nodes], repeatable=True, **tls)
+        wait_for(lambda: has_settled(cluster, len(cluster.nodes)), "nothing changes")
+        self.write({0: 1.5})
+        self.header = report_of(cluster.nodes[0]).header_of(METER)
+
+    def write(self, points):
+        self.session.insert_tablet(METER, ["kwh"], ["DOUBLE"], list(points), [list(points.values())])
+        self.points |= points
+
+    def write_day(self, day, rows):
+        noise = Random(day)
+        self.write({day * DAY_MS + row: noise.random() for row in range(rows)})
+        self.session.execute("FLUSH")
+
+    def break_memory(self, node):
+        self._switch.write_text(str(report_of(node).pid))
+
+    def status(self):
+        node = self.cluster.nodes[0]
+        return ask_cluster((node.ip, node.meta_port))
+
+    def leader(self):
+        return running(self.cluster).get(
+            next(each.leader for each in self.status().groups if each.header == self.header)
+        )
+
+    def wait_for_message(self, text):
+        wait_for(lambda: any(text in problem.message for problem in self.status().problems), text, 90)
+
+    def command(self, *words):
+        node = self.cluster.nodes[0]
+        tls = ("--ca-file", self._tls["ca_file"]) if self._tls else ()
+        return self._run_command(*words, "--node", f"{node.ip}:{node.client_port}", *tls)
+
+    def resolve(self, faulty, chosen):
+        shown = self.command("resolve")
+        assert (3, True) == (shown.returncode, f"{METER}.kwh" in shown.stdout), shown
+        for node in self.cluster.nodes:
+            assert f"{meta_address(node)}  {WRONG if node is faulty else RIGHT}" in shown.stdout
+        advice = re.search(r"iotdb-cluster (resolve \w+ --take) HOST", shown.stdout)[1]
+        taken = self.command(*advice.split(), meta_address(chosen), "--timeout", "90")
+        assert 0 == taken.returncode, taken
+        assert "replicas_differ" not in {problem.kind for problem in self.status().problems}
+
+    def points_at(self, node):
+        with SeriesReader((node.ip, node.meta_port)) as reader:
+            series = reader.read(f"{METER}.kwh")
+        return dict(zip(series.times.tolist(), series.values.tolist(), strict=True))
+
+    def check_after_kill(self):
+        for node in self.cluster.nodes:
+            self.cluster.kill(node)
+        self.cluster.start()
+        self.cluster.wait_until_ready()
+        for node in self.cluster.nodes:
+            assert set() == self.points.items() ^ self.points_at(node).items(), node.name
+
+
+@pytest.fixture
+def plant_of(cluster_of, run_command, monkeypatch, tmp_path):
+    switch = tmp_path / "faulty"
+    switch.write_text("")
+    monkeypatch.setenv("FAULTY_MEMORY_FILE", str(switch))
+    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(Path(__file__).with_name("faulty_memory")), str(PROJECT)]))
+    plants = []
+
+    def start(nodes, tls=None, **settings):
+        plants.append(Plant(cluster_of(nodes, **settings), run_command, switch, **(tls or {})))
+        return plants[-1]
+
+    yield start
+    for plant in plants:
+        plant.session.close()
+
+
+def test_an_outvoted_leader_overwrites_no_replica(plant_of, tmp_path):
+    plant = plant_of(3, memtable_limit_mb=2, log_keep_mb=1, segment_max_mb=1)
+    cluster = plant.cluster
+    for day in range(1, 3):
+        plant.write_day(day, rows=20_000)
+    faulty = plant.leader()
+    plant.break_memory(faulty)
+    plant.write({DAY_MS + 7: RIGHT})
+    plant.session.execute("FLUSH")
+    plant.wait_for_message(f"A majority disagrees with {meta_address(faulty)}")
+    wait_for(lambda: plant.leader() not in (faulty, None), "another node leads")
+
+    cluster.kill(faulty)
+    cluster.start_node(faulty)
+    cluster.wait_until_ready()
+    absent = next(node for node in cluster.nodes[1:] if node is not faulty)
+    cluster.kill(absent)
+    for day in range(3, 8):
+        plant.write_day(day, rows=60_000)
+    cluster.start_node(absent)
+    wait_for(lambda: "snapshot_installed" in log_of(absent), "it has taken a snapshot", 90)
+    assert RIGHT == plant.points_at(absent)[DAY_MS + 7]
+
+    saved = plant.command("backup", str(tmp_path / "backup"))
+    assert (0, True) == (saved.returncode, "replicas of root.plant differ" in saved.stderr), saved
+    plant.resolve(faulty, chosen=absent)
+    assert list((faulty.directory / "damaged").rglob("*.parquet"))
+    plant.check_after_kill()
+
+
+def test_a_wrong_value_is_found_and_replaced_while_its_partition_is_being_written(plant_of):
+    """Five seconds stand for the hour between two flushes. After its restart, one node flushes at other rows."""
+    plant = plant_of(3, flush_interval_s=5)
+    faulty = plant.cluster.nodes[2]
+    next_values = []
+    end = Event()
+
+    def write_steadily():
+        while not end.wait(0.1):
+            plant.write({60_000 * len(plant.points): next_values.pop() if next_values else 1.5})
+
+    def is_compared_in_part():
+        comparison = plant.status().comparisons.get(plant.header)
+        return comparison is not None and (comparison.equal_before or 0) > 100 * 60_000
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write_steadily)
+        try:
+            plant.cluster.kill(faulty)
+            plant.cluster.start_node(faulty)
+            plant.cluster.wait_until_ready()
+            wait_for(is_compared_in_part, "the older rows are found equal", 90)
+            plant.break_memory(faulty)
+            next_values.append(RIGHT)
+            plant.wait_for_message(f"A majority disagrees with {meta_address(faulty)}")
+            plant.resolve(faulty, chosen=plant.cluster.nodes[0])
+        finally:
+            end.set()
+        writer.result()
+    plant.check_after_kill()
+
+
+def test_two_replicas_are_resolved_over_tls(plant_of, tmp_path):
+    files = issued(tmp_path, "a", "127.0.0.1")
+    plant = plant_of(2, tls={"ca_file": files["ca_file"]}, **as_settings(files, "require"))
+    faulty, other = plant.cluster.nodes
+    plant.break_memory(faulty)
+    plant.write({7: RIGHT})
+    plant.session.execute("FLUSH")
+    plant.wait_for_message("no majority for one side")
+    plant.resolve(faulty, chosen=other)
+    plant.check_after_kill()
