@@ -1,6 +1,7 @@
 """Asks single nodes about their replicas, through the client port of any node."""
 
 import zlib
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
@@ -8,6 +9,7 @@ from typing import TypeVar
 from iotdb_cluster.apps.backup.sources import Calls, state_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import (
+    EXCESS_MODULUS,
     Action,
     DisputeListing,
     DisputeRequest,
@@ -37,11 +39,13 @@ class Dispute:
     last: int
     voters: tuple[int, ...]
     outvoted: frozenset[int]
+    excesses: frozenset[int]
+    """For each two sides, how far their checksums are apart. That identifies the points in which they differ."""
 
     @property
     def name(self) -> str:
-        """It leaves out the last time, which advances while the partition is being written."""
-        return f"{zlib.crc32(f'{self.group} {self.database} {self.first}'.encode()):08x}"
+        """It stays while flushes and merges move the borders of the range, but not if further points differ."""
+        return f"{zlib.crc32(f'{self.group} {self.database} {sorted(self.excesses)}'.encode()):08x}"
 
     def request(self, action: Action) -> DisputeRequest:
         return DisputeRequest(action, self.group, self.database, self.first, self.last)
@@ -83,13 +87,13 @@ class Replicas:
     def disputes(self) -> list[Dispute]:
         """All that the responding nodes know, by database, group and time."""
         nodes = [node.identifier for node in self.state.nodes]
-        return _disputes_in(self.listings(nodes, DisputeRequest(Action.LIST)))
+        return disputes_in(self.listings(nodes, DisputeRequest(Action.LIST)))
 
     def responding(self, dispute: Dispute) -> list[int]:
-        return [node for node in dispute.voters if node not in self.silent]
+        return [node for node in dispute.voters if node not in self.silent and self.state.node(NodeId(node))]
 
 
-def _disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
+def disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
     """Each pair of replicas has other borders. Differences whose times overlap are one dispute."""
     voters: dict[int, set[int]] = {}
     differences: dict[tuple[str, int], list[tuple[ListedDifference, int]]] = {}
@@ -103,5 +107,15 @@ def _disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
         with_nodes.sort(key=lambda pair: pair[0].first)
         for first, last, members in overlapping_sets(with_nodes, lambda pair: (pair[0].first, pair[0].last)):
             outvoted = frozenset(node for difference, node in members if difference.is_outvoted)
-            disputes.append(Dispute(group, database, first, last, tuple(sorted(voters[group])), outvoted))
+            disputes.append(
+                Dispute(group, database, first, last, tuple(sorted(voters[group])), outvoted, _excesses_of(members))
+            )
     return disputes
+
+
+def _excesses_of(with_nodes: Iterable[tuple[ListedDifference, int]]) -> frozenset[int]:
+    """They do not depend on which replica of a pair has listed the difference."""
+    by_pair = Counter[tuple[int, int]]()
+    for difference, node in with_nodes:
+        by_pair[node, difference.peer] += difference.excess
+    return frozenset(min(excess % EXCESS_MODULUS, -excess % EXCESS_MODULUS) for excess in by_pair.values())

@@ -4,12 +4,14 @@ No node remembers the choice. Each replacement is atomic, and the dispute stays 
 after any interruption, the same command goes on with the replicas that still differ.
 """
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.progress import Progress
-from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas
+from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas, disputes_in
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import Action, DisputeListing, DisputeRequest, ListedReplica
+from iotdb_cluster.types.periods import TimeRange, overlapping
 
 POLL_S = 1.0
 
@@ -50,31 +52,47 @@ class Resolution:
                 self._wait(RETRY_S, str(failure))
 
     def _is_settled_after_round(self) -> bool:
-        pairs = self._differing_pairs()
+        listings = self._compare_now()
+        pairs = [
+            (node, difference.peer)
+            for node, listing in listings.items()
+            for replica in listing.replicas
+            for difference in replica.differences
+            if difference.peer in self._nodes and self._concerns(difference.database, difference)
+        ]
         if not pairs:
+            # In this round, the replicas have still named the times to each other. The next one lets them forget these.
+            self._compare_now()
             return True
         others = {node for pair in pairs if self._chosen in pair for node in pair} - {self._chosen, *self._replaced}
         if not others:
             self._wait(RETRY_S, "the replicas were not found equal yet")
+            return False
+        self._check_unchanged(listings)
         # A replica is closed for a moment, so the group keeps its majority only if they take turns.
         for node in sorted(others):
             self._replace_at(node)
             self._replaced.append(node)
         return False
 
-    def _differing_pairs(self) -> list[tuple[int, int]]:
-        """Let each replica compare itself now."""
-        dispute = self._dispute
+    def _concerns(self, database: str, times: TimeRange) -> bool:
+        return database == self._dispute.database and bool(overlapping([times], [self._dispute]))
+
+    def _check_unchanged(self, listings: Mapping[int, DisputeListing]) -> None:
+        """The choice holds only for the points that the person could see. Another side may be right in further ones."""
+        for dispute in disputes_in(listings):
+            if self._concerns(dispute.database, dispute) and not dispute.excesses <= self._dispute.excesses:
+                raise CommandRefused(
+                    f"other points differ now in the time range of dispute {self._dispute.name}. "
+                    "Run 'iotdb-cluster resolve' again to see them"
+                )
+
+    def _compare_now(self) -> dict[int, DisputeListing]:
+        """Let each replica compare itself. The listings have only the group of the dispute."""
         self._progress.begin("comparing the replicas", len(self._nodes))
         for node in self._nodes:
-            self._replicas.ask(node, dispute.request(Action.COMPARE), DisputeListing)
-        return [
-            (node, difference.peer)
-            for node in self._nodes
-            for difference in self._after_comparison(node).differences
-            if difference.database == dispute.database and difference.peer in self._nodes
-            if difference.first <= dispute.last and dispute.first <= difference.last
-        ]
+            self._replicas.ask(node, self._dispute.request(Action.COMPARE), DisputeListing)
+        return {node: DisputeListing((self._after_comparison(node),)) for node in self._nodes}
 
     def _after_comparison(self, node: int) -> ListedReplica:
         while True:

@@ -3,7 +3,10 @@
 It reads as a query does, and keeps no state between requests. Each response takes bounded time and memory.
 """
 
-from collections.abc import Iterator, Sequence
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import accumulate
 
 import numpy as np
 
@@ -21,55 +24,64 @@ from iotdb_cluster.storage.columns.checksums import bits_of_values, digests_of
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import DigestTable, add_digests
 
-SCAN_LIMITS = PageLimits(cells=1 << 17, text_bytes=8 * MIB)
-SCAN_DEVICES = 1_024
+SCAN_LIMITS = PageLimits(cells=1 << 21, text_bytes=8 * MIB)
 
-PAGE_SCANS = 64
-PAGE_SERIES = 16_384
-"""A page of digests ends after so many scans, or with the scan that reaches so many series."""
+PAGE_SERIES = SCAN_MAX_DEVICES
+"""A page of digests ends with the device that reaches so many series."""
 
 SHOWN_CHARACTERS = 60
 
 
-def digest_page(store: GroupStore, request: DisputeRequest) -> DigestPage:
-    devices = [request.device] if request.device else _devices_from(store, request.database, request.resume.device)
-    cursor = _Cursor(store, request, devices)
+def digest_page(store: GroupStore, request: DisputeRequest, has_time: Callable[[], bool]) -> DigestPage:
+    widths = {request.device: 1} if request.device else _widths_from(store, request.database, request.resume.device)
+    devices = sorted(widths)
+    count = bisect_left(list(accumulate(widths[device] for device in devices)), PAGE_SERIES) + 1
+    cursor = _Cursor(store, request, devices, min(count, len(devices)))
     totals = DigestTable()
-    for _ in range(PAGE_SCANS):
-        if not cursor.devices_left or len(totals) >= PAGE_SERIES:
-            break
+    while cursor.has_more:
         add_digests(totals, list(digests_of(cursor.next_rows(), by_series=True)))
+        if not has_time():
+            break
     digests = tuple(ListedDigest.of(totals[key]) for key in sorted(totals))
     return DigestPage(digests, cursor.position, cursor.devices_left)
 
 
 def value_page(store: GroupStore, request: DisputeRequest) -> ValuePage:
-    cursor = _Cursor(store, request, [request.device])
+    cursor = _Cursor(store, request, [request.device], 1)
     values: list[ListedValue] = []
-    while cursor.devices_left and len(values) <= LISTED_VALUES:
+    while cursor.has_more and len(values) <= LISTED_VALUES:
         values += _first_values(cursor.next_rows(), LISTED_VALUES + 1)
     return ValuePage(tuple(values[:LISTED_VALUES]), has_more=len(values) > LISTED_VALUES)
 
 
-def _devices_from(store: GroupStore, database: str, least: str) -> list[str]:
-    listing = Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
-    return sorted({row.path for row in store.listed(database, listing) if row.path >= least})
+def _widths_from(store: GroupStore, database: str, least: str) -> Mapping[str, int]:
+    """The number of series of each device from `least` on."""
+    widths = Counter[str]()
+    for row in store.listed(database, Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)):
+        if row.path >= least:
+            widths[row.path] += len(row.run)
+    return widths
 
 
 class _Cursor:
-    """The requested rows of some sorted devices that were not read yet."""
+    """Reads the requested rows of the first `count` of some sorted devices."""
 
-    def __init__(self, store: GroupStore, request: DisputeRequest, devices: Sequence[str]) -> None:
+    def __init__(self, store: GroupStore, request: DisputeRequest, devices: Sequence[str], count: int) -> None:
+        self._count = count
         self._store = store
         self._request = request
         self._devices = devices
         self._at = 0
         self._resume = request.resume.time if request.resume.device in devices[:1] else None
+
+    @property
+    def has_more(self) -> bool:
+        return self._at < self._count
 
     @property
     def devices_left(self) -> int:
@@ -83,7 +95,7 @@ class _Cursor:
 
     def next_rows(self) -> DeviceRows:
         request = self._request
-        devices = tuple(self._devices[self._at : self._at + SCAN_DEVICES])
+        devices = tuple(self._devices[self._at : self._count])
         names = frozenset([request.measurement]) if request.device else None
         scan = DeviceScan(devices, names, request.first, request.last, RowChoice.WITH_VALUES, self._resume)
         page = self._store.scanner(scan, lambda: None).page(SCAN_LIMITS)

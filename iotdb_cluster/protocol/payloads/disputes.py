@@ -9,6 +9,8 @@ from iotdb_cluster.types.pipes import RangeDigest
 LISTED_VALUES = 256
 """A `ValuePage` has at most so many values."""
 
+EXCESS_MODULUS = 1 << 63
+
 _MODULUS = 1 << 64
 
 
@@ -65,6 +67,8 @@ class ListedDifference:
     last: Annotated[int, 4]
     is_outvoted: Annotated[bool, 5]
     """The replica that lists the difference is outvoted there."""
+    excess: Annotated[int, 6]
+    """Its checksum minus that of the peer, modulo `EXCESS_MODULUS`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """The search names exactly the points that differ, whatever files and pages the replicas have."""
 
 import struct
+from functools import partial
 from itertools import islice
 from random import Random
 from unittest.mock import Mock
@@ -51,15 +52,15 @@ class Stores:
 
     def ask(self, node, request, response_class):
         self.before_request(node, request)
-        read = value_page if request.action is Action.VALUES else digest_page
+        read = value_page if request.action is Action.VALUES else partial(digest_page, has_time=lambda: node == 0)
         response = encode_record(read(self.benches[node].store, request))
         self.response_bytes += len(response)
         return decode_message(response_class, response)
 
     def search(self, first=LEAST_TIME, last=GREATEST_TIME, point_limit=1_000):
-        return DifferenceSearch(self, Dispute(7, "root.sg", first, last, (0, 1), frozenset()), Mock()).series(
-            point_limit
-        )
+        return DifferenceSearch(
+            self, Dispute(7, "root.sg", first, last, (0, 1), frozenset(), frozenset()), Mock()
+        ).series(point_limit)
 
     def texts(self, *times):
         return {
@@ -72,8 +73,7 @@ class Stores:
 @pytest.mark.parametrize("seed", range(4))
 def test_changed_missing_and_surplus_points_are_found_across_pages(seed, monkeypatch):
     monkeypatch.setattr(disputed_points, "SCAN_LIMITS", PageLimits(cells=24, text_bytes=1_000))
-    monkeypatch.setattr(disputed_points, "PAGE_SCANS", 1 + seed % 2)
-    monkeypatch.setattr(disputed_points, "SCAN_DEVICES", 2)
+    monkeypatch.setattr(disputed_points, "PAGE_SERIES", 1 + seed)
     for module in (disputed_points, differences):
         monkeypatch.setattr(module, "LISTED_VALUES", 6)
     random, stores = Random(seed), Stores()

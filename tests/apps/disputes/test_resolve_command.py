@@ -31,15 +31,23 @@ class Pair:
         self.server.sql("CREATE USER saver 'first-word'", "GRANT BACKUP ON root.** TO USER saver")
         self.server.sql("CREATE USER writer 'first-word'", "GRANT READ, WRITE ON root.plant.** TO USER writer")
         member = self.replica_at(nodes[0])
-        for plan in (InsertPlan(time, DEVICE, ("kwh",), ("4712.25",)) for time in (2, 3)):
-            member.context.runtime.run_in_turn(lambda plan=plan: member.store.apply(member.applied, plan)).wait(60)
-        self.server.sql(f"INSERT INTO {DEVICE}(time, kwh) VALUES (5, 1.5)", "FLUSH")
+        self.plant(nodes[0], [2, 3])
 
         def is_reported():
             member.store.history.disputes.request_comparison()
             return nodes[0].report().differences
 
         wait_for(is_reported, "the difference is found", 60)
+
+    def plant(self, node, times):
+        member = self.replica_at(node)
+        for plan in (InsertPlan(time, DEVICE, ("kwh",), ("4712.25",)) for time in times):
+            member.context.runtime.run_in_turn(lambda plan=plan: member.store.apply(member.applied, plan)).wait(60)
+        self.server.sql(f"INSERT INTO {DEVICE}(time, kwh) VALUES (5, 1.5)", "FLUSH")
+
+    def take_as_advised(self, shown):
+        advice = re.search(r"iotdb-cluster resolve (.*) HOST:META_PORT", shown.out)[1]
+        return self.resolve(*advice.split(), self.sound, "--timeout", 60)
 
     @staticmethod
     def replica_at(node):
@@ -108,9 +116,20 @@ def test_a_node_replaces_no_range_that_is_not_disputed(pair):
             replicas.ask(dispute.voters[0], request, DisputeListing)
 
 
-def test_the_command_that_it_prints_ends_the_dispute(own_pair):
-    advice = re.search(r"iotdb-cluster resolve (.*) HOST:META_PORT", own_pair.resolve().out)[1]
-    taken = own_pair.resolve(*advice.split(), own_pair.sound, "--timeout", 60)
+def test_the_command_that_it_prints_ends_the_dispute(own_pair, tmp_path):
+    greatest = f"SELECT max_value(kwh) FROM {DEVICE}"
+    own_pair.server.sql(greatest)
+    taken = own_pair.take_as_advised(own_pair.resolve())
     assert (0, True) == (taken.status, f"{own_pair.faulty} keeps its former files" in taken.out), taken
     assert [4711.25, 4711.25] == own_pair.values()
+    assert [(4711.25,)] == own_pair.server.sql(greatest)
     assert 0 == own_pair.resolve().status
+    assert [] == list(tmp_path.rglob("disputes")), "the next backup would still warn"
+
+
+def test_a_choice_does_not_hold_for_points_that_have_begun_to_differ_since(own_pair):
+    shown = own_pair.resolve()
+    own_pair.plant(own_pair.nodes[1], [4])
+    refused = own_pair.take_as_advised(shown)
+    assert (1, True) == (refused.status, "'iotdb-cluster resolve' again" in refused.err), refused
+    assert [4712.25, 4711.25] == own_pair.values()

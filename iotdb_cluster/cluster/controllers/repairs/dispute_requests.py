@@ -11,6 +11,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, MalformedInput, NoReplica, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.disputes import (
+    EXCESS_MODULUS,
     Action,
     DigestPage,
     DisputeListing,
@@ -26,6 +27,9 @@ from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.periods import overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+
+PAGE_MS = 2_000
+"""A page of digests begins no further scan after this time."""
 
 LISTED_DIFFERENCES = 256
 """For each peer and database. Later ones are listed when these have ended."""
@@ -111,7 +115,11 @@ async def _read(member: DataGroupMember, request: DisputeRequest, deadline: Dead
         raise NoReplica(f"{request.database[:200]} is no longer in the data group {request.group}")
     if (request.device or request.action is Action.VALUES) and not is_prefix(request.database, request.device):
         raise MalformedInput(f"{request.device[:200]!r} is no device of {request.database}")
-    return value_page(member.store, request) if request.action is Action.VALUES else digest_page(member.store, request)
+    if request.action is Action.VALUES:
+        return value_page(member.store, request)
+    clock = member.context.clock
+    page_end = Deadline.after(clock, PAGE_MS)
+    return digest_page(member.store, request, lambda: not page_end.has_passed(clock.now_ms()))
 
 
 def _voters_of(member: DataGroupMember) -> tuple[NodeId, ...]:
@@ -131,4 +139,6 @@ def _differences_of(member: DataGroupMember) -> Iterator[ListedDifference]:
             # Neighbours stay apart, because another side may be right in each.
             listed = differences[:LISTED_DIFFERENCES]
             outvoted = overlapping(listed, verdict.outvoted)
-            yield from (ListedDifference(database, peer, each.first, each.last, each in outvoted) for each in listed)
+            for each in listed:
+                excess = each.excess.total % EXCESS_MODULUS
+                yield ListedDifference(database, peer, each.first, each.last, each in outvoted, excess)

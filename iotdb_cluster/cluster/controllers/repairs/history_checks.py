@@ -110,6 +110,8 @@ class HistoryChecks:
     def _begin_round(self) -> None:
         for member, replica in self._replicas.items():
             history = member.store.history
+            if history.disputes.by_database():
+                replica.compare_at_ms = min(replica.compare_at_ms, self._context.clock.now_ms() + FIRST_COMPARISON_MS)
             present = [database for path in member.store.databases() if (database := history.present(path))]
             known = replica.databases
             replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
