@@ -54,9 +54,9 @@ class StoreSettings:
     """The row groups of a device's tiles that have one time hold at most so many cells. They should fit the cache."""
     band_columns: int = 256
     """A wider device is cut into bands, because a reader parses the footer of all columns."""
-    sparse_band_columns: int = 8
-    """The same for a sparse device, where a reader also decodes the rows of all columns."""
-    band_points: int = 1 << 17
+    sparse_band_columns: int = 1
+    """The same for a sparse device, whose reader would also decode the rows of all other columns."""
+    band_points: int = 1 << 16
     """No band has fewer points. Opening its file would take longer than reading them."""
     page_files: int = 256
     """A page of the catalog lists at most so many files. Each job writes the pages that it has changed."""

@@ -120,8 +120,9 @@ def test_one_series_costs_one_file_of_each_span(plant, device, name, is_scan, op
 
 
 @pytest.mark.parametrize("times_of_tag", [all_times, own_time])
-def test_summaries_count_the_rows_of_all_bands_once(times_of_tag, opened):
-    bench = controller(times_of_tag, summary_files=2, stretch_files=1, hours_per_day=86_400_000 // 4)
+@pytest.mark.parametrize("limits", [{}, {"piece_cells": 4, "tile_group_rows": 3}, {"summary_runs": 20}])
+def test_summaries_count_the_rows_of_all_bands_once(times_of_tag, limits, opened):
+    bench = controller(times_of_tag, summary_files=2, stretch_files=1, hours_per_day=86_400_000 // 4, **limits)
     order(bench)
     while write_next_summary(bench.store):
         pass

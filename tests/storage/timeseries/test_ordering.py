@@ -35,6 +35,7 @@ from tests.storage.timeseries.ordered import (
     END,
     PUMPS,
     SETTINGS,
+    TAGS,
     all_points,
     all_times,
     begin_ordering,
@@ -295,6 +296,16 @@ def test_the_checksum_of_a_span_with_a_late_point_reads_only_its_tile():
     with patch.object(VisibleFiles, "checksum", autospec=True, side_effect=VisibleFiles.checksum) as reads:
         assert expected == total_of(bench)
     assert [2] == [len(call.args[1]) for call in reads.call_args_list]
+
+
+def test_a_late_row_leaves_a_sparse_device_in_its_bands():
+    bench = controller(own_time, band_columns=8, sparse_band_columns=1)
+    order(bench)
+    bench.write(tablet("root.sg.plc", dict.fromkeys(TAGS, (DataType.INT64, [-1])), [8]))
+    bench.flush()
+    bench.store.begin_sweep()
+    assert 1 == order(bench)
+    assert 2 * [(tag, tag) for tag in TAGS] == [file.series[2:] for file in tiles_of(bench)]
 
 
 def test_a_deletion_rewrites_only_its_own_tile():

@@ -97,19 +97,23 @@ class PartAggregator:
         parts = self._parts
         if grid.windows is not None:
             parts = parts[(parts[:, FIRST] <= grid.last) & (parts[:, LAST] >= grid.first)]
-        in_parts = [each for each in tables if self._is_stored(each) and _parts_have(each)]
-        in_hours = [each for each in in_parts if hours_have(each.key[1], each.partials)]
         for file, own in self._reader.files(parts):
             self._check()
-            left = own
-            if in_parts:
-                is_answered = _add_part_statistics(file, left, in_parts, grid)
-                left = self._unanswered(left, is_answered, _without(tables, in_parts), grid)
-            if len(left) and in_hours and hours_fit(file.reader, grid):
-                is_answered = self._add_hours(file, left, in_hours, grid)
-                left = self._unanswered(left, is_answered, _without(tables, in_hours), grid)
-            self._decode(left, tables, grid)
+            # A band has few of the columns of its device.
+            stored = file.reader.index.columns
+            self._add_file(file, own, [each for each in tables if each.key == ROW or each.key[0] in stored], grid)
         self._decode(self._reader.in_memory(parts), tables, grid)
+
+    def _add_file(self, file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
+        in_parts = [each for each in tables if self._is_stored(each) and _parts_have(each)]
+        if in_parts:
+            is_answered = _add_part_statistics(file, parts, in_parts, grid)
+            parts = self._unanswered(parts, is_answered, _without(tables, in_parts), grid)
+        in_hours = [each for each in in_parts if hours_have(each.key[1], each.partials)] if len(parts) else []
+        if in_hours and hours_fit(file.reader, grid):
+            is_answered = self._add_hours(file, parts, in_hours, grid)
+            parts = self._unanswered(parts, is_answered, _without(tables, in_hours), grid)
+        self._decode(parts, tables, grid)
 
     def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
         """The parts for which statistics have not answered. Tables that they could not serve decode the rest now."""

@@ -30,6 +30,8 @@ class DeviceLoad(NamedTuple):
     """The share of its cells that have a value."""
     measurements: frozenset[str] | None = None
     """Those with values. None stands for all of its kind."""
+    band_columns: int | None = None
+    """The width of its bands, if it has some already. Their fill no longer shows that the device is sparse."""
 
 
 class TileShape(NamedTuple):
@@ -86,7 +88,7 @@ def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, setti
         return []
     keys = tuple([key for key in signature if load.measurements is None or key[0] in load.measurements])
     width = settings.sparse_band_columns if load.fill <= SPARSE_FILL else settings.band_columns
-    count = min(ceil(len(keys) / width), int(load.points // least_points))
+    count = min(ceil(len(keys) / (load.band_columns or width)), int(load.points // least_points))
     if count < 2:
         return []
     share = [load._replace(cells=load.cells / count, points=load.points / count)]

@@ -32,8 +32,11 @@ def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: 
     least_points = least_band_points(sums[:, 1].sum(), settings)
     loads: dict[str, DeviceLoad] = {}
     for device, (cells, points, used_cells) in zip(devices, sums.clip(1).tolist(), strict=True):
-        measurements = _measurements_of(device, files) if points >= least_points else None
-        loads[device] = DeviceLoad(device, cells, points, points / used_cells, measurements)
+        load = DeviceLoad(device, cells, points, points / used_cells)
+        if points >= least_points:
+            own_files = [source for source in files if source[1].parts_of(device)]
+            load = load._replace(measurements=_measurements_of(device, own_files), band_columns=_band_width(own_files))
+        loads[device] = load
     return loads
 
 
@@ -64,6 +67,12 @@ def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
         for fill in {part.fill for part in index.parts_of(device)}:
             names.update(name for name, _ in compress(index.keys, map(Fill.NONE.__ne__, index.fills[fill])))
     return frozenset(names)
+
+
+def _band_width(files: Sequence[Indexed]) -> int | None:
+    """For the files of one device. None unless it has tiles with different columns."""
+    signatures = {index.keys for file, index in files if file.is_tile}
+    return max(map(len, signatures)) if len(signatures) > 1 else None
 
 
 def time_slices(files: Sequence[Indexed], device: str, count: int) -> list[Span]:

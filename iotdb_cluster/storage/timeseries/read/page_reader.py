@@ -231,12 +231,7 @@ class PageReader:
         """Copy some rows of a chunk to their rows in the page."""
         if not len(rows):
             return
-        keys = self.columns.of_devices(self.in_request[chunk.parts[:, DEVICE]])
-        keys = [key for key in dict.fromkeys([*keys, *self.columns.tested]) if key in builder.values]
-        if isinstance(chunk.source, FileSource):
-            # A band has few of the columns of its device.
-            stored = chunk.source.reader.index.columns
-            keys = [key for key in keys if key[0] in stored]
+        keys = self._keys_in(chunk, builder)
         source, target = _as_slice(rows), _as_slice(targets)
         for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
             if column is None:
@@ -249,6 +244,16 @@ class PageReader:
         if self.scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else targets[exists[source]]] = True
+
+    def _keys_in(self, chunk: Chunk, builder: "_PageBuilder") -> list[ColumnKey]:
+        """The columns of the page that a chunk may have values for."""
+        devices = self.in_request[chunk.parts[:, DEVICE]]
+        if len(devices) == 1 and isinstance(chunk.source, FileSource) and chunk.source.file.is_tile:
+            # A band has few of the columns of its device, so its own are the ones to look at.
+            used = self.columns.used_by(devices.item())
+            return [key for key in chunk.source.reader.index.keys if key in used and key in builder.values]
+        keys = self.columns.of_devices(devices)
+        return [key for key in dict.fromkeys([*keys, *self.columns.tested]) if key in builder.values]
 
 
 def _positions_in(devices: Sequence[str], some: tuple[str, ...]) -> Positions:

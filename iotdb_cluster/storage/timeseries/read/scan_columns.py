@@ -61,6 +61,14 @@ class ScanColumns:
         of_kinds = self.chosen if self.row_rule.are_all else self.readable
         return {name for keys in (*of_kinds, self.tested) for name, _ in keys}
 
+    def used_by(self, device: int) -> set[ColumnKey]:
+        """The chosen and the tested columns of the device at a position."""
+        return self._used_by_kind[int(self.kind_of[device])]
+
+    @cached_property
+    def _used_by_kind(self) -> list[set[ColumnKey]]:
+        return [{*keys, *self.tested} for keys in self.chosen]
+
     def series(self, devices: Positions, of_kinds: Sequence[Sequence[ColumnKey]]) -> SeriesTable:
         """The series of the devices at some positions, given the columns of each kind. The keys are sorted."""
         kinds, kind_of = np.unique(self.kind_of[devices], return_inverse=True)

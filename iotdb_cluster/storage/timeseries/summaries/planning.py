@@ -60,10 +60,22 @@ def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
         if len(begun) <= most:
             if last < GREATEST_TIME:
                 yield first, last
+            else:
+                yield from _ordered_part(files, first)
             return
         end = min(last, _end_before(begun, count, files))
         yield first, end
         first = end + 1
+
+
+def _ordered_part(files: FileSet, first: int) -> Iterator[Span]:
+    """The whole hours from a time to the end of the last partition with tiles. These wait for no newer files."""
+    ends = [file.max_time for file in files.between(first) if file.is_tile]
+    if ends:
+        hour = hour_length(files.settings)
+        last = hour * ((files.span_at(max(ends))[1] + 1) // hour) - 1
+        if first <= last < GREATEST_TIME and files.has_times(first, last):
+            yield first, last
 
 
 def _begun_between(files: FileSet, first: int, last: int) -> Iterator[DataFile]:

@@ -4,7 +4,6 @@ So it decodes only the points for which the files have no statistics, and it cou
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from itertools import compress
 
 import numpy as np
@@ -13,14 +12,15 @@ from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES, Bins, GroupTable
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.frames import last_of_equal
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
-from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged, regrouped
+from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, Chunk
 from iotdb_cluster.storage.timeseries.read.database import DatabaseView
@@ -80,6 +80,7 @@ def _fill(
 
     The rows are then not counted. Those that only the bands of a device share are merged, and count once.
     """
+    row_target = reader.timeline.files.settings.piece_cells
     counts_rows = True
     for stretch in reader.walk(*span):
         parts = reader.parts(*stretch)
@@ -89,28 +90,44 @@ def _fill(
             for file, own in reader.files(chosen):
                 own_tables = [tables[key] for key in (*row_keys, *file.reader.index.keys) if key in tables]
                 PartAggregator(reader, own, len(own_tables), check).fill(own_tables, grid)
-        for rows in _distinct_rows(reader, reader.with_exact_rows(parts[is_merged], check)):
+        distinct = _distinct_rows(reader, reader.with_exact_rows(parts[is_merged], check), row_target)
+        for rows in regrouped(distinct, row_target):
             of_rows = reader.over(rows)
             PartAggregator(of_rows, of_rows.parts(*span), 1, check).fill([tables[ROW]], grid)
     return counts_rows
 
 
-def _distinct_rows(reader: DatabaseReader, parts: Positions) -> Iterator[DeviceRows]:
+def _distinct_rows(reader: DatabaseReader, parts: Positions, row_target: int) -> Iterator[DeviceRows]:
     """Each device and time of some parts of files once, without values."""
+    parts = parts[np.argsort(parts[:, FIRST])]
+    for device, own in equal_numbers(parts[:, DEVICE]):
+        for times in filter(len, _distinct_times(reader.chunks(parts[own]), row_target)):
+            yield DeviceRows((reader.devices[device],), np.array([len(times)], ENDS), times, {})
 
-    def read(chunk: Chunk) -> DeviceRows:
-        counts = chunk.parts[:, END] - chunk.parts[:, BEGIN]
-        devices = tuple([reader.devices[at] for at in chunk.parts[:, DEVICE].tolist()])
-        times = chunk.source.times(chunk.number)[ranges(chunk.parts[:, BEGIN], counts)]
-        return DeviceRows(devices, counts.cumsum(dtype=ENDS), times, {})
 
-    def piece_of(chunk: Chunk) -> Piece:
-        first_key = reader.devices[chunk.parts.item(0, DEVICE)], chunk.parts.item(0, FIRST)
-        return Piece(first_key, partial(read, chunk))
+def _distinct_times(chunks: Iterable[Chunk], row_target: int) -> Iterator[Times]:
+    """Each chunk has one part, and their first times ascend. So the times before the next chunk are complete."""
+    waiting: list[Times] = []
+    missing_rows = row_target
+    for chunk in chunks:
+        ((begin, end, first),) = chunk.parts[:, (BEGIN, END, FIRST)].tolist()
+        if missing_rows <= 0:
+            times = _sorted_once(waiting)
+            complete, rest = np.split(times, [times.searchsorted(first)])
+            yield complete
+            waiting = [rest]
+            # The rest has a part of each band, and is sorted again in each step.
+            missing_rows = max(row_target, len(rest) // 2)
+        waiting.append(chunk.source.times(chunk.number)[begin:end])
+        missing_rows -= end - begin
+    yield _sorted_once(waiting)
 
-    row_target = reader.timeline.files.settings.piece_cells
-    sources = [map(piece_of, reader.chunks(own)) for _, own in reader.files(parts)]
-    return regrouped(merged(sources, row_target), row_target)
+
+def _sorted_once(arrays: Sequence[Times]) -> Times:
+    times = np.concatenate(arrays)
+    times.sort()
+    distinct: Times = times[last_of_equal(times)]
+    return distinct
 
 
 def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> StoredSeries:
