@@ -113,6 +113,8 @@ class RunningCluster:
         """One offer serves all databases of its group, so that the group flushes only once."""
         self._in_use: _Offer | None = None
         self._doubtful: set[str] = set()
+        self._silent: set[int] = set()
+        """The helpers that have made no offer. They are asked last, because an offer may end during that wait."""
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         def attempt() -> OfferedPart:
@@ -198,17 +200,19 @@ class RunningCluster:
         history = RemoteHistory.of(answer.snapshot, self._ask)
         slots = slots_in(history.manifest.context)
         membership, _ = Membership.decode(history.manifest.context)
-        others = sorted(membership.all_voters - {answer.node})
+        others = sorted(membership.all_voters - {answer.node}, key=lambda node: (node in self._silent, node))
         sources = RangeSources(history, [partial(self._helper, path, bucket, node, history) for node in others])
         self._offers.append(_Offer(group, answer.node, history, slots, self._dropped(), sources))
         return self._offers[-1]
 
     async def _helper(self, path: str, bucket: int, node: int, offer: RemoteHistory) -> RemoteHistory:
+        self._silent.add(node)
         answer = self._calls.call("backupOffer", path, node, bucket or None, True)
         history = RemoteHistory.of(answer.snapshot, self._ask)
         # The directory names the group. After a move, the indexes would be those of another log.
         if answer.node != node or history.directory != offer.directory:
             raise Unreachable(f"node {node} does not offer its files of {path}")
+        self._silent.discard(node)
         return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:

@@ -47,13 +47,20 @@ def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[
 
 
 def _with_two_joined(epochs: tuple[Epoch, ...]) -> tuple[Epoch, ...]:
-    """Join the neighbours that are shortest for their age. So the record is most exact for a short absence."""
+    """A join dates the changes of an epoch too late. Choose the one that costs the fewest proofs.
 
-    def length_by_age(at: int) -> float:
-        end = epochs[at + 1].last_index
-        return (end - epochs[at - 1].last_index) / (epochs[-1].last_index - end + 1)
+    Those are the proofs for times that have not changed again, and for replicas at the entries in between. Long
+    absences count less, because they are rare.
+    """
 
-    at = min(range(1, len(epochs) - 1), key=length_by_age)
+    def lost_proofs(at: int) -> float:
+        again = [span for epoch in epochs[at + 1 :] for span in epoch.spans]
+        times = sum(last - first + 1 for span in epochs[at].spans for first, last in spans_without(again, *span))
+        entries = epochs[at + 1].last_index - epochs[at].last_index
+        age = epochs[-1].last_index - epochs[at].last_index + 1
+        return times * entries / (age * age)
+
+    at = min(range(1, len(epochs) - 1), key=lost_proofs)
     earlier, later = epochs[at : at + 2]
     both = Epoch(later.last_index, _few_spans([*earlier.spans, *later.spans]))
     return (*epochs[:at], both, *epochs[at + 2 :])

@@ -61,7 +61,7 @@ class RangeOfferMaker:
 
         A range that nobody has is asked for again and again. So the first look causes no flush, and stops no merge.
         """
-        helper = await self._ask(0, self._context.settings.connection_time_out_ms)
+        helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
         with self._own_offer() as own:
             first = await _compared(own, helper)
         aligns = bool(first.unproved) and await self._has_flushed_both()
