@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
@@ -9,12 +10,33 @@ from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read import page_reader
-from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.devices import (
+    Aggregation,
+    DeviceScan,
+    MeasurementTest,
+    Partial,
+    PartialFunction,
+    RowChoice,
+    RowLimit,
+)
+from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.plans import DeletePlan
+from iotdb_cluster.types.schema import DataType
 from tests.server.query.test_scan_clauses import LARGE_PAGES, QueriedWorld, answer_of
 from tests.storage.timeseries import world
-from tests.storage.timeseries.ordered import all_times, begin_ordering, controller, order, own_time, pumps
+from tests.storage.timeseries.ordered import (
+    TAGS,
+    all_points,
+    all_times,
+    begin_ordering,
+    controller,
+    order,
+    own_time,
+    pumps,
+)
+from tests.storage.timeseries.scan_oracle import check_answer, with_random_clauses
 from tests.storage.timeseries.test_device_scan import ScannedWorld, scanned_rows
-from tests.storage.timeseries.timeseries_model import read_all
+from tests.storage.timeseries.timeseries_model import read_all, tablet
 
 
 class OrderedWorld(ScannedWorld):
@@ -131,3 +153,44 @@ def test_summaries_count_the_rows_of_all_bands_once(times_of_tag, limits, opened
     scan = DeviceScan(["root.sg.plc"], None, 0, 31, RowChoice.ALL, aggregation=Aggregation([0], (count,)))
     assert [32] == [cells[count.column] for *_, cells in answer_of(bench.store, scan)]
     assert not opened
+
+
+@pytest.mark.parametrize(
+    ("clause", "time"),
+    [
+        ({"condition": ((MeasurementTest("t5", CompareOp.EQ, 507),),)}, 7),
+        ({"limit": RowLimit(1, is_newest=True)}, 14),
+        ({"limit": RowLimit(1, is_newest=False)}, 1),
+    ],
+)
+def test_a_search_for_one_row_merges_few_rows_of_the_bands(clause, time):
+    bench = controller(all_times)
+    order(bench)
+    scan = DeviceScan(["root.sg.plc"], None, 1, 14, RowChoice.ALL, **clause)
+    with patch.object(page_reader, "_merged", side_effect=page_reader._merged) as merges:
+        rows = scanned_rows(bench.store, scan, replace(LARGE_PAGES, cells=40))
+    assert [("root.sg.plc", time, {f"t{number}": str(100 * number + time) for number in range(8)})] == rows
+    assert {time} == {merged for call in merges.call_args_list for merged in call.args[2].tolist()}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_clauses_over_bands_with_late_and_deleted_points_agree_with_the_series(seed):
+    random = Random(seed)
+    bench = controller(random.choice((all_times, own_time)), tile_group_rows=5, statistics_rows=2)
+    order(bench)
+    for _ in range(5):
+        rows = {}
+        for path, points in all_points(bench).items():
+            for time, value in points:
+                rows.setdefault(("root.sg.plc", time), {})[path.rpartition(".")[2], DataType.INT64] = value
+        for _ in range(12):
+            scan = DeviceScan(["root.sg.plc"], None, random.randrange(9), random.randrange(20, 40), RowChoice.ALL)
+            scan = with_random_clauses(random, scan, rows)
+            limits = replace(LARGE_PAGES, cells=random.choice((60, 10_000)))
+            check_answer(scan, rows, answer_of(bench.store, scan, limits))
+        tag, time = random.choice(TAGS), random.randrange(32)
+        late = tablet("root.sg.plc", {tag: (DataType.INT64, [random.randrange(800)])}, [time])
+        bench.write(random.choice((late, late, DeletePlan(time + 3, f"root.sg.plc.{tag}", time))))
+        if random.random() < 0.6:
+            bench.flush()

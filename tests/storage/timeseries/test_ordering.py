@@ -318,6 +318,20 @@ def test_a_deletion_rewrites_only_its_own_tile():
     assert (1, 8) == (len(before - set(bench.data_paths)), len(tiles_of(bench)))
 
 
+def test_no_merge_reaches_across_the_version_of_a_tile(bench_over):
+    """After the loss of a catalog, the leftover of a job may be older than its tile."""
+    bench = bench_over(compact_at_tiers=2)
+    bench.device("root.sg.pump1", v=DataType.INT64)
+    for time, value in ((1, 10), (1, 20), (2, 30)):
+        overwrite(bench, "pump1", time, value)
+        bench.flush()
+    database = bench.store._state.databases["root.sg"]
+    _, middle, _ = database.files
+    database.files = database.files.replaced([middle], [replace(middle, is_tile=True)])
+    settle(bench)
+    assert {"root.sg.pump1.v": [(1, 20), (2, 30)]} == all_points(bench)
+
+
 def test_a_split_by_bucket_gives_tiles():
     bench = pumps(tile_cells=64)
     order(bench)

@@ -284,13 +284,16 @@ class FileSet:
         """
         added = list(added)
         files = self
-        for tile in (file for file in added if file.is_tile):
-            files = files._without_borders(tile.min_time, tile.max_time)
+        last = LEAST_TIME - 1
+        for tile in sorted([file for file in added if file.is_tile], key=attrgetter("min_time")):
+            if tile.max_time > last:
+                files = files._without_borders(tile.min_time, tile.max_time)
+                _, last = files.span_at(tile.min_time)
         return files._replaced(list(removed), added, state)
 
     def _without_borders(self, first: int, last: int) -> "FileSet":
         """The set with one partition for some times. A tile of a copy or a move may meet shorter partitions here."""
-        if not self.pages or last <= self.span_at(first)[1]:
+        if last <= self.span_at(first)[1]:
             return self
         span = span_around(first, last, self.settings)
         partitions = [each for each in self.partitions_between(*span) if each.first >= span[0]]

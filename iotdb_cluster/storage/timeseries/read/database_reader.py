@@ -296,13 +296,13 @@ class DatabaseReader:
         has_rows = covers[:, BEGIN] < covers[:, END]
         covered, covers = older[has_rows], covers[has_rows]
         table[covered, WHOLE] = 0
-        keys = _keys(table[covered])
+        keys = part_keys(table[covered])
         by_key = np.argsort(keys, kind="stable")
         self._covered, self._covers = keys[by_key], covers[by_key]
         if overlaps.has_tiles:
-            self._sharing = np.sort(_keys(table[overlaps.all_parts()]))
+            self._sharing = np.sort(part_keys(table[overlaps.all_parts()]))
         else:
-            self._sharing = np.sort(np.concatenate((keys, _keys(covers))))
+            self._sharing = np.sort(np.concatenate((keys, part_keys(covers))))
         return table
 
     @property
@@ -314,7 +314,7 @@ class DatabaseReader:
         """False for the parts whose rows have no cell in another source."""
         if not len(self._sharing):
             return np.zeros(len(parts), np.bool_)
-        keys = _keys(parts)
+        keys = part_keys(parts)
         return self._sharing.searchsorted(keys) < self._sharing.searchsorted(keys, "right")
 
     def with_exact_rows(self, parts: Positions, check: Callable[[], None]) -> Positions:
@@ -354,14 +354,14 @@ class DatabaseReader:
         is_untouched: Mask = parts[:, WHOLE] == 1
         if is_untouched.all():
             return is_untouched
-        is_untouched = ~self._is_covered(parts)
+        is_untouched = ~self.is_covered(parts)
         for hits in self._relevant_hits(source, parts):
             is_untouched[hits.places] = False
         return is_untouched
 
-    def _is_covered(self, parts: Positions) -> Mask:
+    def is_covered(self, parts: Positions) -> Mask:
         """True for the parts between whose first and last time a newer source has rows."""
-        keys = _keys(parts)
+        keys = part_keys(parts)
         return self._covered.searchsorted(keys) < self._covered.searchsorted(keys, "right")
 
     def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
@@ -420,7 +420,7 @@ class DatabaseReader:
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
         """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
-        low, high = (self._covered.searchsorted(_keys(parts), side) for side in ("left", "right"))
+        low, high = (self._covered.searchsorted(part_keys(parts), side) for side in ("left", "right"))
         covers = self._covers[ranges(low, high - low)]
         for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
             counts = newer.parts[:, END] - newer.parts[:, BEGIN]
@@ -445,7 +445,7 @@ class DatabaseReader:
         numbers = parts[:, NUMBER]
         is_cut = (parts[:, FIRST] != index.parts.min_time[numbers]) | (parts[:, LAST] != index.parts.max_time[numbers])
         is_cut |= parts[:, END] - parts[:, BEGIN] != index.parts.rows[numbers]
-        if is_cut.any() or self._is_covered(parts).any():
+        if is_cut.any() or self.is_covered(parts).any():
             return None
         # Deletions have touched these parts. The key names them by their effect, so others do not change it.
         digest = blake2b(numbers.tobytes(), digest_size=16)
@@ -507,6 +507,6 @@ def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
     return memory if isinstance(memory, MemoryBlock) else memory.as_block()
 
 
-def _keys(parts: Positions) -> Positions:
+def part_keys(parts: Positions) -> Positions:
     """A number for each part that no other one has."""
     return parts[:, SOURCE] << 32 | parts[:, NUMBER]

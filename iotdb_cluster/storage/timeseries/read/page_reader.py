@@ -26,6 +26,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
+from iotdb_cluster.storage.timeseries.read.untested_bands import UntestedBands
 from iotdb_cluster.storage.timeseries.read.visible_cells import existing_rows, visible_columns
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -165,14 +166,15 @@ class PageReader:
     ) -> tuple[Positions, _Position | None]:
         """Like `_first_parts`, but the parts are narrowed to the rows that pass, as far as that is known unmerged."""
         reader = self.reader
-        waiting = row_filter.candidates(reader, parts)
+        bands = UntestedBands(reader, parts, row_filter)
+        waiting = row_filter.candidates(reader, bands.tested, bands.must_be_merged)
         found: list[Positions] = []
         tested_end = None
         for pages in _TESTED_PAGES:
             is_taken, tested_end = self._first_parts(waiting, pages * most_cells)
             taken = reader.with_exact_rows(waiting[is_taken], self.check)
             waiting = waiting[~is_taken]
-            is_shared = reader.may_share_rows(taken)
+            is_shared = bands.must_be_merged(taken)
             found.append(taken[is_shared])
             for chunk in reader.chunks(taken[~is_shared]):
                 self.check()
@@ -184,6 +186,7 @@ class PageReader:
         (runs,) = found
         is_taken, page_end = self._first_parts(runs, most_cells)
         runs = runs[is_taken]
+        runs = np.concatenate((runs, bands.parts_beside(runs, self.check)))
         order = np.lexsort((runs[:, BEGIN], runs[:, CHUNK], runs[:, SOURCE]))
         return runs[order], min(filter(None, (tested_end, page_end)), default=None)
 

@@ -4,7 +4,7 @@ A condition may test several columns, so it needs whole rows. Use it only on par
 (`DatabaseReader.may_share_rows`), or on merged rows.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
 from operator import and_
 from typing import NamedTuple
@@ -57,28 +57,14 @@ class RowFilter:
 
     def passing_runs(self, reader: DatabaseReader, chunk: Chunk) -> Positions:
         """Divide the parts of a chunk into smaller ones, which have exactly the rows that pass."""
-        parts = chunk.parts
-        rows = self.passing_rows(reader, chunk)
-        part_of = parts[:, BEGIN].searchsorted(rows, "right") - 1
-        is_inside = rows < parts[part_of, END]
-        rows = rows[is_inside]
-        part_of = part_of[is_inside]
-        if not len(rows):
-            return NO_PARTS
-        (gaps,) = ((rows[1:] != rows[:-1] + 1) | (part_of[1:] != part_of[:-1])).nonzero()
-        firsts = np.append(0, gaps + 1)
-        lasts = np.append(gaps, len(rows) - 1)
-        times = chunk.source.times(chunk.number)
-        runs: Positions = parts[part_of[firsts]]
-        runs[:, BEGIN] = rows[firsts]
-        runs[:, END] = rows[lasts] + 1
-        runs[:, FIRST] = times[rows[firsts]]
-        runs[:, LAST] = times[rows[lasts]]
-        return runs
+        return runs_of(chunk, self.passing_rows(reader, chunk))
 
-    def candidates(self, reader: DatabaseReader, parts: Positions) -> Positions:
-        """Leave out the parts of files in which no row can pass. Those that may share rows always stay."""
-        kept = [own[self._may_pass(file, own) | reader.may_share_rows(own)] for file, own in reader.files(parts)]
+    def candidates(
+        self, reader: DatabaseReader, parts: Positions, must_stay: Callable[[Positions], Mask] | None = None
+    ) -> Positions:
+        """Leave out the parts of files in which no row can pass. By default, those that may share rows stay."""
+        must_stay = must_stay or reader.may_share_rows
+        kept = [own[self._may_pass(file, own) | must_stay(own)] for file, own in reader.files(parts)]
         return np.concatenate([*kept, reader.in_memory(parts)])
 
     def _may_pass(self, file: FileSource, parts: Positions) -> Mask:
@@ -95,6 +81,27 @@ class RowFilter:
                     may_hold[own.places] |= may_compare(test.op, own.least, own.greatest, key[1], test.constant)
             may_pass &= may_hold
         return may_pass
+
+
+def runs_of(chunk: Chunk, rows: Positions) -> Positions:
+    """Divide the parts of a chunk into smaller ones, which have exactly those of some ascending rows."""
+    parts = chunk.parts
+    part_of = parts[:, BEGIN].searchsorted(rows, "right") - 1
+    is_inside = rows < parts[part_of, END]
+    rows = rows[is_inside]
+    part_of = part_of[is_inside]
+    if not len(rows):
+        return NO_PARTS
+    (gaps,) = ((rows[1:] != rows[:-1] + 1) | (part_of[1:] != part_of[:-1])).nonzero()
+    firsts = np.append(0, gaps + 1)
+    lasts = np.append(gaps, len(rows) - 1)
+    times = chunk.source.times(chunk.number)
+    runs: Positions = parts[part_of[firsts]]
+    runs[:, BEGIN] = rows[firsts]
+    runs[:, END] = rows[lasts] + 1
+    runs[:, FIRST] = times[rows[firsts]]
+    runs[:, LAST] = times[rows[lasts]]
+    return runs
 
 
 def _keys_of(test: MeasurementTest) -> list[ColumnKey]:

@@ -116,8 +116,29 @@ class RowSearch:
             own = reader.with_exact_rows(narrowed(chunk.parts), self._pages.check)
             if len(own):
                 yield self._rows_of_chunk(Chunk(chunk.source, chunk.number, own), limit)
-        for page in self._pages.pages(narrowed(parts[is_shared]), self._limits):
-            yield np.arange(len(page.counts)).repeat(page.counts), page.times
+        for nearest in self._from_one_end(parts[is_shared], limit, narrowed):
+            for page in self._pages.pages(nearest, self._limits):
+                yield np.arange(len(page.counts)).repeat(page.counts), page.times
+
+    def _from_one_end(
+        self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
+    ) -> Iterator[Positions]:
+        """Divide parts by time: about a page of rows first, and then twice as long in each step.
+
+        Parts that share rows must be merged, and the bands of a device do so for a whole span.
+        """
+        length = 0
+        while len(parts := narrowed(parts)):
+            first, last = int(parts[:, FIRST].min()), int(parts[:, LAST].max())
+            cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * int(self._pages.columns.widths[-1])
+            length = max(2 * length, 1 + (last - first) * self._limits.cells // cells)
+            if length > last - first:
+                yield parts
+                return
+            border = last - length + 1 if limit.is_newest else first + length
+            earlier, later = between(parts, first, border - 1), between(parts, border, last)
+            nearest, parts = (later, earlier) if limit.is_newest else (earlier, later)
+            yield nearest
 
     def _rows_of_chunk(self, chunk: Chunk, limit: RowLimit) -> tuple[Positions, Times]:
         columns = self._pages.columns
