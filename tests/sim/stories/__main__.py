@@ -62,6 +62,7 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.sim.stories", description=__doc__)
     parser.add_argument("--first", type=int, default=1_000, help="the first seed of a search")
     parser.add_argument("--minutes", type=float, default=10, help="the CPU time of a search")
+    parser.add_argument("--replicas", type=int, default=1, choices=(1, 2, 3), help="skip the seeds with fewer replicas")
     parser.add_argument("--met", type=Path, help="a file that adds up the met triples of several searches")
     parser.add_argument("--seed", type=int, help="play one seed, and shrink its story if it fails")
     parser.add_argument("--trace", action="store_true", help="with --seed: show all events instead of shrinking")
@@ -70,7 +71,8 @@ def main():
     gc.freeze()
     if arguments.seed is not None:
         return replay(arguments.seed, is_traced=arguments.trace)
-    return search(count(arguments.first), arguments.minutes, arguments.met) > 0
+    seeds = (seed for seed in count(arguments.first) if Story.draw(seed).setup.replicas >= arguments.replicas)
+    return search(seeds, arguments.minutes, arguments.met) > 0
 
 
 if __name__ == "__main__":

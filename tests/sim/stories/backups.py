@@ -12,7 +12,7 @@ from iotdb_cluster.cli import merge_command
 from tests.sim.stories.cluster import Unhealthy
 
 
-class _Calls(ClusterCalls):
+class Calls(ClusterCalls):
     """All calls go to one node. Calls to several leaders would need threads."""
 
     def __init__(self, cluster):
@@ -33,7 +33,7 @@ class Backups:
 
     def back_up(self):
         """Return the name of the new generation."""
-        source = RunningCluster(_Calls(self._cluster), {})
+        source = RunningCluster(Calls(self._cluster), {})
         now = datetime.fromtimestamp(self._cluster.now / 1_000, UTC)
         with open_archive(self._directory, to_write=True) as archive:
             before = self._newest and archive.load(self._newest)
@@ -47,12 +47,12 @@ class Backups:
 
     def restore(self, name, database, target):
         with open_archive(self._directory, to_write=False) as archive:
-            restorer = Restorer(_Calls(self._cluster), archive, archive.load(name), {database: target}, Mock(), "once")
+            restorer = Restorer(Calls(self._cluster), archive, archive.load(name), {database: target}, Mock(), "once")
             for path in restorer.check():
                 restorer.restore(path, with_ttl=False)
 
     def merge(self, name, database, *, overwrites):
         options = MergeOptions(overwrites=overwrites)
         with open_archive(self._directory, to_write=False) as archive, patch.object(merge_command, "say"):
-            calls = _Calls(self._cluster)
+            calls = Calls(self._cluster)
             merge_command.MergeCommand(calls, archive, archive.load(name), {database: database}, options).run(Mock())

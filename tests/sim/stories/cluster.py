@@ -46,6 +46,10 @@ class Cluster(MovingScene):
             node.longest_job_ms = setup.job_ms
             node.old_starts = int(setup.is_upgraded)
         self._sessions = {}
+        self.before_healing = []
+        """Functions that the next `heal` calls once, before it starts any node."""
+        self.with_wrong_values = set()
+        """The nodes on which a step has ever changed a value."""
 
     def _settings(self, number):
         return replace(super()._settings(number), ttl_check_interval_ms=TTL_CHECK_MS, fetch_size=1_000)
@@ -128,6 +132,8 @@ class Cluster(MovingScene):
 
     def heal(self):
         """Start the nodes that are off, and wait for the end of all elections, copies and moves."""
+        while self.before_healing:
+            self.before_healing.pop()()
         if len(self.nodes) > 1:
             self.make_room()
         for node in self.staying:
@@ -164,7 +170,8 @@ class Cluster(MovingScene):
     def check_stores(self):
         """A repair keeps the answers right, so it would hide a file that we have written wrongly."""
         for node in self.nodes:
-            if node.is_alive and node.node._controllers.repairs._repairs and not node.damaged:
+            may_repair = node.damaged or node in self.with_wrong_values
+            if node.is_alive and node.node._controllers.repairs._repairs and not may_repair:
                 raise Unhealthy(f"{node.place} has repaired a replica that no step has damaged")
             for member in self.replicas([node]):
                 for path, damage in member.store._place.health.damaged.items():

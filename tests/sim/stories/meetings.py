@@ -17,7 +17,7 @@ from tests.sim.stories.model import HOURS, database_of, hour_of
 
 WORK = (
     *("flush", "merge", "split", "rewrite", "fold", "reclaim", "ordering", "summary"),
-    *("copy", "repair", "move", "Restart", "PowerCut", "Restore"),
+    *("copy", "copy in steps", "repair", "WrongValue", "move", "Restart", "PowerCut", "Restore"),
 )
 """The events besides the steps of users. A new kind of job needs its name here, and a line in `Meetings.watching`."""
 
@@ -79,7 +79,7 @@ class Meetings:
             self.note_files("reclaim", job._task.choice.files)
 
     def _installed(self, result, store, task):
-        self.note_files("copy", task.catalog.files)
+        self.note_files("copy" if store.awaited is None else "copy in steps", task.catalog.files)
 
     def _moved(self, result, moves, number, content, *_):
         self.note_files("move", [file for database in content.databases for file in database.files])

@@ -2,7 +2,7 @@
 
 from dataclasses import MISSING, dataclass, fields
 
-from tests.sim.stories import background, changes, ordering, questions, recipes, twins, writes
+from tests.sim.stories import background, changes, faults, ordering, questions, recipes, twins, writes
 from tests.sim.stories.dice import Dice
 from tests.sim.stories.meetings import WORK
 from tests.sim.stories.setup import Setup
@@ -46,6 +46,9 @@ BACKGROUND = {
     background.RemoveNode: 2,
     background.Spread: 2,
     background.Restore: 0.5,
+    faults.DamageAllReplicas: 3,
+    faults.TurnOffAndFill: 3,
+    faults.WrongValue: 2,
     twins.SwapWithTwin: 6,
 }
 QUESTIONS = {
