@@ -22,3 +22,5 @@ class UnknownRange:
     first: Annotated[int, 2]
     last: Annotated[int, 3]
     cause: Annotated[UnknownCause, 4]
+    digest: Annotated[bytes, 5] = b""
+    """That of the damaged file. The other files of these times may still serve to rebuild one of other series."""

@@ -13,18 +13,26 @@ from tests.nodes.rig import new_nodes, running, wait_for
 pytestmark = pytest.mark.slow
 
 
-def data_files(directory):
-    return sorted(directory.glob("data/*/root.a/*.parquet"))
+def data_files(directory, database="root.a"):
+    return sorted(directory.glob(f"data/*/{database}/*.parquet"))
+
+
+def count_files(node):
+    return len(data_files(node.directory, "root.?"))
 
 
 @pytest.fixture(scope="module")
 def stopped(tmp_path_factory):
-    """Each of the times 1 to 3 has a file. The time 4 is in the logs, and the last node has missed it."""
+    """Each of the times 1 to 3 has a file. The time 4 is in the logs, and the last node has missed it.
+
+    The three files of `root.b` have the same time and different devices, as tiles do.
+    """
     with running(new_nodes(tmp_path_factory.mktemp("three"), 3)) as nodes:
         server = Server(nodes[0].client_address)
         for time in (1, 2, 3):
+            server.sql(f"INSERT INTO root.b.d{time}(time, s) VALUES (9, {time})")
             server.sql(f"INSERT INTO root.a.d(time, s) VALUES ({time}, {time})", "FLUSH")
-            wait_for(lambda time=time: all(len(data_files(node.directory)) == time for node in nodes), "the flushes")
+            wait_for(lambda time=time: all(count_files(node) == 2 * time for node in nodes), "the flushes")
         nodes[2].stop()
         server.sql("INSERT INTO root.a.d(time, s) VALUES (4, 4)")
         points = points_of(server)
@@ -40,9 +48,10 @@ def rescue(directories):
     return command("backup", "rescued", *(word for directory in directories for word in ("--from-dir", directory)))
 
 
-def test_the_rescue_takes_each_range_from_the_only_directory_that_has_it(stopped, directories, tmp_path):
+@pytest.mark.parametrize("database", ["root.a", "root.b"])
+def test_the_rescue_takes_each_range_from_the_only_directory_that_has_it(database, stopped, directories, tmp_path):
     for intact, directory in enumerate(directories):
-        files = data_files(directory)
+        files = data_files(directory, database)
         flip(files[intact - 1], 0.5)
         remove(files[intact - 2], 0)
     done = rescue(directories)

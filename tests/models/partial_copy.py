@@ -39,6 +39,8 @@ RANGE_RULES = {
     "epochs_have_deletions": "an epoch has the times of deletions, too",
     "joins_to_later": "two epochs that are joined get the later index",
     "distrusts_outvoted": "the checksum of an outvoted range confirms nothing",
+    "rebuilt_is_cut": "a rebuilt file has only the times of the damaged one, whatever else its inputs have",
+    "rebuilt_is_clean": "no deletion of its store affects a rebuilt file",
 }
 
 
@@ -241,12 +243,13 @@ class Unknown(NamedTuple):
     first: int
     last: int
     is_outvoted: bool
+    file: File | None = None
 
 
 def with_a_fault(replica):
     """A file is damaged. Or the replica has silently lost its points, and is outvoted."""
     for file in replica.files:
-        yield replica, Unknown(file.first, file.last, is_outvoted=False)
+        yield replica, Unknown(file.first, file.last, is_outvoted=False, file=file)
         others = tuple(each for each in replica.files if each is not file)
         yield replica._replace(files=others), Unknown(file.first, file.last, is_outvoted=True)
 
@@ -293,6 +296,8 @@ class RangeModel(Model):
                 points = self._completed(source, unknown, helper, unknown_there)
                 if points is not None and points != expected:
                     return "a copy has other points than the log at the index of its offer"
+                if self._rebuilt(source, unknown, helper, unknown_there) not in (None, expected):
+                    return "a store with a rebuilt file has other points than the log at its index"
                 if points is None and unknown_there is None and helper.covered == source.covered:
                     return "an intact replica at the same index does not serve, so a repair might never end"
         return None
@@ -312,6 +317,18 @@ class RangeModel(Model):
         if "needs_proof" in self.rules and not is_equal and not self._is_unchanged(source, helper, proved):
             return None
         return points_within(source, set(TIMES) - set(times)) | points_within(helper, times)
+
+    def _rebuilt(self, source, unknown, helper, unknown_there):
+        """The points after only the damaged file is replaced, or None if the helper cannot serve its times."""
+        times = range(unknown.first, unknown.last + 1)
+        is_refused = unknown_there is not None and len(ranges_of([unknown, unknown_there])) == 1
+        if unknown.is_outvoted or is_refused or not self._is_unchanged(source, helper, times):
+            return None
+        inputs = tuple(file for file in helper.files if file.first <= unknown.last and unknown.first <= file.last)
+        points = points_within(helper._replace(files=inputs), times if "rebuilt_is_cut" in self.rules else TIMES)
+        clean = source.next_deletion - 1 if "rebuilt_is_clean" in self.rules else 0
+        kept = [file for file in source.files if file is not unknown.file]
+        return visible([*kept, File(source.next_version, clean, tuple(points.items()))], source.deletions)
 
     def _is_unchanged(self, source, helper, times):
         earlier, later = sorted((source, helper), key=lambda replica: replica.covered)

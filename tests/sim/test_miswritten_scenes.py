@@ -1,9 +1,14 @@
 """Replicas with a data file whose checksums are right, but whose content is wrong."""
 
+from unittest.mock import AsyncMock, patch
+
 import pytest
 
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from tests.sim.cluster.moving_scene import MovingScene
+from tests.sim.test_health_scenes import Operator
 from tests.storage.timeseries.miswritten import MISTAKES, miswrite, wrong_page
 
 pytestmark = pytest.mark.slow
@@ -25,12 +30,12 @@ def scene(monkeypatch):
     return scene
 
 
-def start_with(scene, mistake, nodes):
+def start_with(scene, mistake, nodes, run_ms=40_000):
     for node in nodes:
         miswrite(node.disk, f"data/{scene.group}", "root.a", mistake)
     for node in scene.nodes:
         node.start()
-    scene.run_ms(40_000)
+    scene.run_ms(run_ms)
 
 
 def has_damage(scene):
@@ -59,6 +64,24 @@ def test_replicas_with_the_same_mistake_keep_their_files_and_serve_the_rest(scen
     scene.sql("FLUSH")
     scene.run_ms(70_000)
     assert [False] * 3 == has_damage(scene)
+
+
+@pytest.mark.parametrize("finders", [3, 1], ids=["all know it", "one knows it"])
+def test_an_invalid_file_of_all_replicas_is_not_fetched_again_and_no_disk_is_blamed(scene, finders, monkeypatch):
+    monkeypatch.setattr(repair, "checked_blocks", lambda context, groups: iter(()))
+    monkeypatch.setattr(repair, "REPAIR_MAX_MS", 1_000)
+    monkeypatch.setattr(repair.HistoryChecks, "step", AsyncMock())
+    start_with(scene, wrong_page, scene.nodes, run_ms=3_000)
+    for node in scene.nodes[:finders]:
+        store = scene.member(node, scene.group).store
+        store.note_damage(max(store.data_files(), key=lambda file: file.min_time).directory_path, "a test")
+    scene.run_ms(10_000)
+    operator = Operator(scene)
+    with patch.object(OfferedFiles, "read", autospec=True, side_effect=OfferedFiles.read) as read:
+        operator.watch(4_000)
+    assert 0 == read.call_count
+    assert finders == operator.messages.count("no disk is to blame")
+    assert "Check its disk" not in operator.messages
 
 
 def test_a_mistake_of_all_replicas_does_not_prevent_the_repair_of_a_decayed_file(scene):

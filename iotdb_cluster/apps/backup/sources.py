@@ -35,6 +35,8 @@ READ_TIMEOUT_MS = 10_000
 """After that time without progress, another replica is asked."""
 ATTEMPTS = 8
 """How often a part is offered again, because a node failed or its slot moved."""
+REPAIR_WAIT_S = 15
+"""The pause if no replica serves a whole range. The replicas may be rebuilding its files from each other."""
 
 
 class Source(Protocol):
@@ -161,7 +163,8 @@ class RunningCluster:
                 if self._in_use is not None and not (has_ended and attempt == 1):
                     self.preferred[self._in_use.group] = -self._in_use.node
                 self._offers = [each for each in self._offers if not has_ended and each is not self._in_use]
-                self._calls.pause(attempt / 4)
+                may_be_repaired = isinstance(error, RangeUnavailable) and len(self.state.nodes) > 1
+                self._calls.pause(REPAIR_WAIT_S if may_be_repaired else attempt / 4)
         return action()
 
     def _part(self, path: str, left: Buckets) -> OfferedPart:
@@ -227,7 +230,7 @@ class RunningCluster:
             chunk: bytes = self._calls.call("backupRead", node.identifier, path, offset, timeout_ms=READ_TIMEOUT_MS)
         except RequestError as error:
             for unknown in plan.unavailable if is_damage(error) else ():
-                if unknown.first <= file.min_time <= unknown.last:
+                if unknown.digest == file.digest:
                     raise RangeUnavailable.of(unknown) from error
             raise
         return chunk

@@ -74,12 +74,9 @@ class CopyPlan:
 
         The damaged files come last, so that they hold up no others.
         """
-        damaged = {(unknown.database, unknown.first, unknown.last) for unknown in self.unavailable}
-
-        def order(file: DataFile) -> tuple[bool, str, int]:
-            return (file.database, file.min_time, file.max_time) in damaged, file.database, file.min_time
-
-        return sorted((file for file in self.manifest.files if file.directory_path in self.sources), key=order)
+        damaged = {unknown.digest for unknown in self.unavailable}
+        files = [file for file in self.manifest.files if file.directory_path in self.sources]
+        return sorted(files, key=lambda file: (file.digest in damaged, file.database, file.min_time))
 
 
 def staged_name(file: DataFile) -> str:

@@ -18,7 +18,7 @@ from iotdb_cluster.storage.timeseries.epochs import is_unchanged
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.lost_files import FileLoss
-from iotdb_cluster.types.periods import Pair, PeriodSummary, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import Pair, PeriodSummary, TimeRange, overlapping, pair_up, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -139,6 +139,11 @@ class RangeSources:
             pieces += pair.other if keeps else pair.own
         sources.pieces = pieces
 
+    def is_unchanged_at(self, helper: RemoteHistory, unknown: UnknownRange) -> bool:
+        """True if a helper has the points of the offer at exactly these times."""
+        path = unknown.database
+        return self._comparable_database(helper, path) is not None and self._is_unchanged(helper, path, unknown)
+
     async def _try_helper(self, number: int, path: str, sources: DatabaseSources) -> None:
         try:
             if number not in self._offers:
@@ -180,13 +185,13 @@ class RangeSources:
         is_later = helper.manifest.covered.index > self._offer.manifest.covered.index
         return None if is_later and ours.widened.of_device != theirs.widened.of_device else theirs
 
-    def _is_unchanged(self, helper: RemoteHistory, path: str, pair: Pair[_Piece, _Piece]) -> bool:
+    def _is_unchanged(self, helper: RemoteHistory, path: str, times: TimeRange) -> bool:
         if self._is_move:
             return True
         earlier, later = sorted((self._offer.manifest, helper.manifest), key=lambda manifest: manifest.covered.index)
         if earlier.covered.index == later.covered.index:
             return earlier.covered == later.covered
-        return is_unchanged(later.epochs.get(path, ()), earlier.covered.index, pair.first, pair.last)
+        return is_unchanged(later.epochs.get(path, ()), earlier.covered.index, times.first, times.last)
 
     async def _has_equal_checksum(self, helper: RemoteHistory, path: str, pair: Pair[_Piece, _Piece]) -> bool:
         """A replica may have saved the checksums of a range before it was damaged."""

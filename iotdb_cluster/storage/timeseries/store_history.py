@@ -113,6 +113,10 @@ class StoreHistory:
         place = StoreDirectory(self._place.disk, directory, self._place.settings)
         return PeriodChecksums(place, self.cache, database, widened)
 
+    def place_at(self, directory: str, file_format: int) -> StoreDirectory:
+        """For a job that writes files for this store into another directory."""
+        return StoreDirectory(self._place.disk, directory, replace(self._place.settings, format=file_format))
+
     def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
         """The time ranges of a snapshot of this store for which it is no source. Every offer names them."""
         outvoted = [
@@ -128,7 +132,7 @@ class StoreHistory:
         for file in files if health.damaged else ():
             if file.directory_path in health.damaged:
                 cause = UnknownCause.INVALID if file.directory_path in health.invalid else UnknownCause.DECAYED
-                ranges.add(UnknownRange(file.database, file.min_time, file.max_time, cause))
+                ranges.add(UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest))
         return ranges
 
     def present(self, path: str) -> PresentDatabase | None:

@@ -10,10 +10,12 @@ from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory
 from iotdb_cluster.cluster.transfer.copy_plan import plan_copy
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources
+from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import damaged_files, without_files
+from iotdb_cluster.storage.timeseries.jobs.rebuild import rebuilt
 from iotdb_cluster.storage.timeseries.jobs.snapshots import restricted
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
@@ -48,10 +50,13 @@ class RangeRescue:
         self._scratch = scratch
         self._findings = findings
         self._offers: dict[str, RemoteHistory] = {}
+        self._results: dict[str, CombinedDatabase] = {}
         self._decayed: set[str] = set()
 
     def combined(self, replica: ReplayedGroup) -> CombinedDatabase:
-        return drive(self._combined(replica), MonotonicClock())
+        if replica.directory not in self._results:
+            self._results[replica.directory] = drive(self._combined(replica), MonotonicClock())
+        return self._results[replica.directory]
 
     async def _combined(self, replica: ReplayedGroup) -> CombinedDatabase:
         offer = await self._offer_of(replica)
@@ -62,8 +67,31 @@ class RangeRescue:
         offer = replace(offer, unknown=tuple(each for each in offer.unknown if each not in outvoted))
         plan = await plan_copy(offer, {}, range_sources=RangeSources(offer, helpers))
         paths = {name: source.path for name, source in plan.sources.items()}
-        lost = [file for file in plan.manifest.files if paths[file.directory_path] in self._decayed]
-        return CombinedDatabase(without_files(plan.manifest, lost), paths, lost, outvoted)
+        decayed = [file for file in plan.manifest.files if paths[file.directory_path] in self._decayed]
+        manifest = plan.manifest
+        lost: list[DataFile] = []
+        for file in decayed:
+            mended = await self._with_rebuilt(file, manifest, offer, paths)
+            if mended is None:
+                lost.append(file)
+            else:
+                manifest = mended
+        return CombinedDatabase(without_files(manifest, lost), paths, lost, outvoted)
+
+    async def _with_rebuilt(
+        self, file: DataFile, manifest: Manifest, offer: RemoteHistory, paths: dict[str, str]
+    ) -> Manifest | None:
+        """Write a file again from a replica that is damaged only beside it, and add to `paths`. None if none can."""
+        times = UnknownRange(file.database, file.min_time, file.max_time, UnknownCause.DECAYED)
+        for replica in self._replicas:
+            helper = await self._offer_of(replica)
+            rebuild = await rebuild_from(helper, offer, file)
+            if rebuild is not None and RangeSources(offer).is_unchanged_at(helper, times):
+                place = replica.history.place_at(replica.directory, manifest.format)
+                mended, written = rebuilt(place, self._header, manifest, rebuild)
+                paths.update({each.directory_path: helper.path_of(each) for each in written})
+                return mended
+        return None
 
     async def _offer_of(self, replica: ReplayedGroup) -> RemoteHistory:
         if replica.directory not in self._offers:
@@ -82,7 +110,7 @@ class RangeRescue:
             original = f"{store_directory(self._header)}/{file.directory_path}"
             self._findings.note_damage(replica.source, Corruption(original, damage.offset, damage.what))
             cause = UnknownCause.INVALID if isinstance(damage, Miswritten) else UnknownCause.DECAYED
-            ranges.append(UnknownRange(file.database, file.min_time, file.max_time, cause))
+            ranges.append(UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest))
             if cause is UnknownCause.DECAYED:
                 self._decayed.add(f"{replica.directory}/{file.directory_path}")
         return ranges

@@ -9,7 +9,7 @@ The position is only a hint. Whatever it is, a pass reads all files.
 
 import json
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import structlog
@@ -17,7 +17,6 @@ import structlog
 from iotdb_cluster.cluster.controllers.repairs.start_files import SPARE_BYTES
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import ArrivedDamaged
 from iotdb_cluster.errors import Corruption
@@ -104,16 +103,14 @@ def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
         )
 
 
-def miswritten_in(disk: Disk, copy: StagedCopy, *, only_footers: bool) -> list[DataFile]:
-    """Test the files that a repair has fetched. Remove and return the miswritten ones.
+def miswritten_in(disk: Disk, fetched: Iterable[tuple[DataFile, str]], *, only_footers: bool) -> list[DataFile]:
+    """Test the files that a repair has fetched, each with its path. Remove and return the miswritten ones.
 
     Replicas that have all made the same mistake would otherwise exchange their files for ever.
     """
     check = check_footer if only_footers else check_content
     miswritten: list[DataFile] = []
-    for file in copy.manifest.files:
-        if (path := copy.staged.get(file.directory_path)) is None:
-            continue
+    for file, path in fetched:
         try:
             check(disk, path.removesuffix(f"/{file.directory_path}"), file)
         except Miswritten:

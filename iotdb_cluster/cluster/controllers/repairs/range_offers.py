@@ -14,12 +14,15 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.store_copy import wait_for_job
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
+from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.jobs.rebuild import Rebuild
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex
-from iotdb_cluster.types.unknown_ranges import UnknownRange
+from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 log = structlog.get_logger()
 
@@ -37,6 +40,8 @@ class RangeOffers:
     served: set[UnknownRange]
     unproved: set[UnknownRange]
     """The helper may have these, but at another index."""
+    rebuilds: list[Rebuild]
+    """For the served ranges of which only the damaged file is replaced. They go first, and the others next time."""
 
     @property
     def refused(self) -> set[UnknownRange]:
@@ -48,8 +53,14 @@ class RangeOfferMaker:
     """`wanted` gives the ranges to replace in a snapshot of the member's store."""
 
     def __init__(
-        self, member: DataGroupMember, ask: AskHelper, wanted: Callable[[Manifest], Iterable[UnknownRange]]
+        self,
+        member: DataGroupMember,
+        ask: AskHelper,
+        wanted: Callable[[Manifest], Iterable[UnknownRange]],
+        *,
+        may_rebuild: bool,
     ) -> None:
+        self._may_rebuild = may_rebuild and supports(member.cluster_format, Feature.UNKNOWN_RANGES)
         self._member = member
         self._context = member.context
         self._ask = ask
@@ -63,7 +74,7 @@ class RangeOfferMaker:
         """
         helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
         with self._own_offer() as own:
-            first = await _compared(own, helper)
+            first = await self._compared(own, helper)
         aligns = bool(first.unproved) and await self._has_flushed_both()
         if not (first.served or aligns):
             yield first
@@ -75,7 +86,7 @@ class RangeOfferMaker:
                 own, helper = await self._at_one_entry(pins)
             else:
                 own = pins.enter_context(self._own_offer())
-            yield await _compared(own, helper)
+            yield await self._compared(own, helper)
 
     async def _has_flushed_both(self) -> bool:
         """Empty both memories, so that the next flushes are short. False if a replica lags, or cannot flush."""
@@ -128,13 +139,32 @@ class RangeOfferMaker:
         finally:
             store.release(snapshot)
 
+    async def _compared(self, own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
+        """A tile is rebuilt, because its period is large. Any other file is if the helper lacks its whole range."""
+        range_sources = RangeSources(own, [at_hand(helper)])
+        served = set(own.unknown)
+        unproved: set[UnknownRange] = set()
+        for path in sorted({unknown.database for unknown in own.unknown}):
+            sources = await range_sources.of_database(path)
+            served.difference_update(sources.unavailable)
+            unproved |= sources.unproved
+        rebuilds: list[Rebuild] = []
+        for unknown, file in self._rebuildable(own):
+            is_wanted = file.is_tile or not (unknown in served or unknown in unproved)
+            rebuild = await rebuild_from(helper, own, file) if is_wanted else None
+            if rebuild is not None and range_sources.is_unchanged_at(helper, unknown):
+                rebuilds.append(rebuild)
+                served.add(unknown)
+            elif rebuild is not None:
+                unproved.add(unknown)
+        return RangeOffers(own, helper, served, unproved - served, rebuilds)
 
-async def _compared(own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
-    range_sources = RangeSources(own, [at_hand(helper)])
-    served = set(own.unknown)
-    unproved: set[UnknownRange] = set()
-    for path in sorted({unknown.database for unknown in own.unknown}):
-        sources = await range_sources.of_database(path)
-        served.difference_update(sources.unavailable)
-        unproved |= sources.unproved
-    return RangeOffers(own, helper, served, unproved)
+    def _rebuildable(self, own: RemoteHistory) -> Iterator[tuple[UnknownRange, DataFile]]:
+        """An invalid file may have wrong bounds. In disputed times, a rebuilt file would overwrite this side."""
+        store = self._member.store
+        files = {file.digest: file for file in filter(None, map(store.data_file, store.damaged_paths))}
+        disputes = store.history.disputes.by_database()
+        for unknown in own.unknown if self._may_rebuild else ():
+            is_disputed = overlapping([unknown], disputes.get(unknown.database, ()))
+            if unknown.cause is UnknownCause.DECAYED and unknown.digest in files and not is_disputed:
+                yield unknown, files[unknown.digest]

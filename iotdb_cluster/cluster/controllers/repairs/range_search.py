@@ -20,6 +20,8 @@ class RangeSearch:
 
     def __init__(self) -> None:
         self.reports: tuple[UnavailableReport, ...] = ()
+        self.may_rebuild = True
+        """False once a rebuilt file has failed its proof. Whole ranges need no job."""
         self._served: set[UnknownRange] = set()
         self._refused: dict[NodeId, set[UnknownRange]] = {}
         self._with_invalid: set[NodeId] = set()
@@ -33,7 +35,7 @@ class RangeSearch:
             self._with_invalid.add(source)
 
     def note_unusable(self, file: DataFile, cause: UnknownCause) -> None:
-        self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause)
+        self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest)
 
     async def with_unusable(self, offer: RemoteHistory) -> RemoteHistory:
         """An offer whose unknown ranges also have the files that were fetched in vain, as long as it has them."""

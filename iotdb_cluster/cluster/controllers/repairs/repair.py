@@ -24,6 +24,7 @@ from iotdb_cluster.cluster.controllers.repairs.file_checks import (
     miswritten_in,
     replace_if_missing,
 )
+from iotdb_cluster.cluster.controllers.repairs.file_rebuilds import FileRebuilds
 from iotdb_cluster.cluster.controllers.repairs.history_checks import HistoryChecks
 from iotdb_cluster.cluster.controllers.repairs.incomplete_replicas import IncompleteReplicas
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOfferMaker, RangeOffers
@@ -47,12 +48,12 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import SpaceLimit
 from iotdb_cluster.cluster.transfer.range_sources import Helper, RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import Busy, Corruption, FileDamaged, MalformedInput, RequestError, UnknownGroup
+from iotdb_cluster.errors import Busy, Corruption, FileDamaged, JobFailed, MalformedInput, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.partition.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside, move_aside
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
@@ -399,26 +400,47 @@ class RepairController:
         await self._check_source(source, group)
         needed = _needed_index(await context.runtime.run_in_turn(lambda: self._log(group)))
         await member.flushing.flush_up_to(needed, Deadline.after(context.clock, CLOSE_MS))
-        return RangeOfferMaker(member, ask, wanted)
+        return RangeOfferMaker(member, ask, wanted, may_rebuild=search.may_rebuild and accepted is None)
 
     async def _take_ranges(
         self, member: DataGroupMember, offers: RangeOffers, search: RangeSearch, *, takes_invalid: bool
     ) -> None:
-        """Fetch and test the helper's files. Then go back to the entry of the own offer, and apply the log again."""
-        context, group, store = self._context, member.group, member.store
-        async with self._copy(group, store, offers.own, [at_hand(offers.helper)]).staged() as result:
-            miswritten = miswritten_in(context.disk, result, only_footers=takes_invalid)
-            for file in miswritten:
-                # Without a usable footer, a file is of as little use as a decayed one.
-                search.note_unusable(file, UnknownCause.DECAYED if takes_invalid else UnknownCause.INVALID)
-            if miswritten:
-                raise FileDamaged(f"the source has an invalid file in {miswritten[0].database}")
-            if takes_invalid:
-                self._keep_replaced(store, result)
-            await context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(result.manifest.format))
-            await self._close_replica(member, result)
-            store.install(result.manifest, result.staged)
-        await context.runtime.run_in_turn(partial(self._add, group, store))
+        """Fetch and test the helper's files, install them, and put the replica into use again."""
+        group, store = member.group, member.store
+        check = partial(self._check_fetched, search, takes_invalid=takes_invalid)
+        if offers.rebuilds:
+            report = partial(self._maker.hooks.receiver.note_copy, group)
+            try:
+                result = await FileRebuilds(member, offers, f"{PULLED_DIRECTORY}/{group}", report).staged(check)
+            except JobFailed as failure:
+                log.error("rebuild_failed", group=group, reason=failure.message, remedy="report this as a bug")
+                search.may_rebuild = False
+                raise
+            await self._install(member, result)
+        else:
+            async with self._copy(group, store, offers.own, [at_hand(offers.helper)]).staged() as result:
+                fetched = [file for file in result.manifest.files if file.directory_path in result.staged]
+                check([(file, result.staged[file.directory_path]) for file in fetched])
+                if takes_invalid:
+                    self._keep_replaced(store, result)
+                await self._install(member, result)
+        await self._context.runtime.run_in_turn(partial(self._add, group, store))
+
+    def _check_fetched(
+        self, search: RangeSearch, fetched: Sequence[tuple[DataFile, str]], *, takes_invalid: bool
+    ) -> None:
+        miswritten = miswritten_in(self._context.disk, fetched, only_footers=takes_invalid)
+        for file in miswritten:
+            # Without a usable footer, a file is of as little use as a decayed one.
+            search.note_unusable(file, UnknownCause.DECAYED if takes_invalid else UnknownCause.INVALID)
+        if miswritten:
+            raise FileDamaged(f"the source has an invalid file in {miswritten[0].database}")
+
+    async def _install(self, member: DataGroupMember, copy: StagedCopy) -> None:
+        """The store goes back to the entry of its own offer. The next replica applies the log from there."""
+        await self._context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(copy.manifest.format))
+        await self._close_replica(member, copy)
+        member.store.install(copy.manifest, copy.staged)
 
     def _keep_replaced(self, store: GroupStore, copy: StagedCopy) -> None:
         """These files may have rows that the invalid ones have lost."""

@@ -53,6 +53,13 @@ def prove_compaction(
     return checksums
 
 
+def prove_selection(
+    visible: VisibleFiles, inputs: Sequence[Indexed], selection: Selection, written: Sequence[Indexed]
+) -> FileChecksums:
+    """The new files must have the visible points of some series of the inputs."""
+    return _read_back(visible, written, visible.checksum(_by_version(inputs), selection))
+
+
 def _passed_files(
     inputs: Sequence[Indexed], written: Sequence[Indexed], all_files: FileSet, index_of: Callable[[DataFile], FileIndex]
 ) -> list[Indexed]:

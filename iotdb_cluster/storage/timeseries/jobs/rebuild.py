@@ -1,0 +1,152 @@
+"""Writes the points of a decayed file again, from another replica's (docs/internals/storage.md, "Rebuilding a file").
+
+The catalog still has the times and the range of series of that file. The new files get all visible points within these
+bounds. So they have the lost points, and agree with each other file of the store that has a visible one there.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.jobs.proof import prove_selection
+from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_without
+from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, TileShape
+from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.writer import write_data_file
+from iotdb_cluster.storage.timeseries.read.database import NO_FILES, Indexed
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuild:
+    """`inputs` are all files of another replica that may share a point with `damaged`. `deletions` are theirs."""
+
+    damaged: DataFile
+    inputs: tuple[DataFile, ...]
+    deletions: tuple[Deletion, ...]
+
+
+def may_share_points(file: DataFile, other: DataFile) -> bool:
+    if file.max_time < other.min_time or other.max_time < file.min_time:
+        return False
+    ours, theirs = file.series, other.series
+    if ours is None or theirs is None:
+        return True
+    has_devices = ours.first_device <= theirs.last_device and theirs.first_device <= ours.last_device
+    has_names = ours.first_measurement <= theirs.last_measurement and theirs.first_measurement <= ours.last_measurement
+    return has_devices and has_names
+
+
+def rebuilt(
+    place: StoreDirectory,
+    group: int,
+    manifest: Manifest,
+    rebuild: Rebuild,
+    check_stop: Callable[[], None] = lambda: None,
+) -> tuple[Manifest, list[DataFile]]:
+    """Return the manifest, which must have its series, with new files instead of the damaged one. Also return these.
+
+    The verified inputs are in `place`, and so are the new files. Raise `JobFailed`, or what `check_stop` raises.
+    """
+    (database,) = [each for each in manifest.databases if each.path == rebuild.damaged.database]
+    written = _RebuildJob(place, manifest, database, rebuild, check_stop).write(group) if rebuild.inputs else []
+    new = [file.with_clean(manifest.next_deletion - 1) for file, _ in written]
+    kept = [file for file in database.files if file.digest != rebuild.damaged.digest]
+    mended = replace(database, files=tuple(sorted([*kept, *new], key=OLDEST_FIRST)))
+    databases = tuple(mended if each is database else each for each in manifest.databases)
+    file_format = max(manifest.format, place.settings.format)
+    return replace(manifest, databases=databases, next_version=manifest.next_version + 1, format=file_format), new
+
+
+class _RebuildJob(CompactionJob):
+    """A compaction of some series and times of its inputs. No store runs it, so it has no callbacks.
+
+    The new files may repeat points of others. So they get a version of their own, and are no tiles, like late points.
+    """
+
+    def __init__(
+        self,
+        place: StoreDirectory,
+        manifest: Manifest,
+        database: DatabaseContent,
+        rebuild: Rebuild,
+        check_stop: Callable[[], None],
+    ) -> None:
+        choice = Choice(database.path, tuple(sorted(rebuild.inputs, key=OLDEST_FIRST)))
+        task = CompactionTask(Catalog(_root_for(manifest, rebuild), {}), NO_FILES, choice, database.widened)
+        access = FileAccess(OpenedFiles(place.disk, place.directory, 0, place.health), ReadCache(0), ReadCache(0))
+        super().__init__(place, task, access, _ignore, _ignore, _ignore, _ignore, should_stop=lambda size: False)
+        self._version = manifest.next_version
+        self._database = database
+        self._damaged = rebuild.damaged
+        self._check = check_stop
+
+    def write(self, group: int) -> Sequence[Indexed]:
+        deletions, widened, settings = self._root.deletions, self._task.widened, self._place.settings
+        self._inputs = [(file, self._access.index_of(file)) for file in self._task.choice.files]
+        selection = self._selection()
+        source = TileRows(self._inputs, deletions, widened, settings, self._opened_files, self._check)
+        written: list[Indexed] = []
+        for signature, devices in self._outputs():
+            keys = tuple(key for key in signature if key[0] in selection.names)
+            chosen = sorted(selection.devices if devices is None else selection.devices & devices)
+            if keys and chosen:
+                cells = self._damaged.rows * len(keys) / len(chosen)
+                loads = [DeviceLoad(device, cells, cells) for device in chosen]
+                shape = TileShape(keys, loads, settings.rows_per_row_group_with(len(keys)), slices=1)
+                written += self._write_shape(source, shape, group)
+        prove_selection(VisibleFiles(self._place, deletions, widened, self._check), self._inputs, selection, written)
+        return written
+
+    def _selection(self) -> Selection:
+        everything, series = Selection.all_of(self._inputs), self._damaged.series
+        if series is None:
+            return everything
+        return Selection(
+            frozenset(each for each in everything.devices if series.first_device <= each <= series.last_device),
+            frozenset(each for each in everything.names if series.first_measurement <= each <= series.last_measurement),
+        )
+
+    def _write_shape(self, source: TileRows, shape: TileShape, group: int) -> list[Indexed]:
+        source.prepare([shape])
+        rows = partial(source.rows_of, shape, (self._damaged.min_time, self._damaged.max_time))
+        plan = self._next_plan(shape.signature, is_tile=False)
+        # After the loss of a catalog, the version in a footer counts only among the files of its group.
+        plan = replace(plan, origin={**plan.origin, "group": str(group)})
+        written = write_data_file(self._place.disk, plan, lambda: regrouped(rows(), shape.group_rows))
+        return [] if written is None else [written]
+
+    def _name_of(self, number: int) -> str:
+        return f"rebuilt-{self._damaged.digest.hex()}-{self._root.covered.index}-{self._version}-{number}.parquet"
+
+    def _schema(self) -> SchemaTree:
+        schema = SchemaTree()
+        schema.add_database(self._database.path)
+        for run in self._database.runs:
+            schema.add_run(self._database.path, run)
+        return schema
+
+    def _check_stop(self, next_bytes: int) -> None:
+        self._check()
+
+
+def _root_for(manifest: Manifest, rebuild: Rebuild) -> Manifest:
+    """Further deletions hide the other times of the inputs, from the job and from its proof alike."""
+    damaged = rebuild.damaged
+    last = max([*(file.clean for file in rebuild.inputs), *(deletion.number for deletion in rebuild.deletions)])
+    other_times = enumerate(spans_without([(damaged.min_time, damaged.max_time)]), last + 1)
+    cuts = [Deletion(number, damaged.database, until, since) for number, (since, until) in other_times]
+    return Manifest(manifest.covered, deletions=(*rebuild.deletions, *cuts), next_deletion=last + len(cuts) + 1)
+
+
+def _ignore(*arguments: object) -> None:
+    pass
