@@ -77,12 +77,16 @@ class MoveTarget:
         return source.file_bytes - before
 
     async def _copy(self, source, fenced):
-        context = SimpleNamespace(me=ME, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False)
+        context = SimpleNamespace(
+            me=ME, disk=self.disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False
+        )
         state = SimpleNamespace(format=self.format, members_of=lambda header: [source.node])
         state.generation_of = source.store.generation_of
         chooser = SourceChooser(context, SimpleNamespace(state=state), {SOURCE: source}, source.offered, 1_000)
         offer = await (chooser.for_rest if fenced else chooser.for_bulk)(RECORD, CopyProgress())
-        member = SimpleNamespace(group=TARGET, store=self.store, room=Mock(copy_room_bytes=lambda: 1 << 40))
+        member = SimpleNamespace(
+            group=TARGET, store=self.store, cluster_format=self.format, room=Mock(copy_room_bytes=lambda: 1 << 40)
+        )
         copier = MoveCopier(context, source.offered, MoveSettings(mb_per_second=1 << 40), AsyncMock())
         fetch = await copier.planned(Fetch(member, MOVE, offer, self.progress, Pace.AT_ONCE if fenced else Pace.BULK))
         await copier.fetch(fetch)

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.transfer.copy_plan import plan_copy
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import Corruption
+from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import damaged_files, without_files
 from iotdb_cluster.storage.timeseries.jobs.rebuild import rebuilt
@@ -86,11 +86,16 @@ class RangeRescue:
         for replica in self._replicas:
             helper = await self._offer_of(replica)
             rebuild = await rebuild_from(helper, offer, file)
-            if rebuild is not None and RangeSources(offer).is_unchanged_at(helper, times):
-                place = replica.history.place_at(replica.directory, manifest.format)
+            if rebuild is None or not RangeSources(offer).is_unchanged_at(helper, times):
+                continue
+            place = replica.history.place_at(replica.directory, manifest.format)
+            try:
                 mended, written = rebuilt(place, self._header, manifest, rebuild)
-                paths.update({each.directory_path: helper.path_of(each) for each in written})
-                return mended
+            except JobFailed as failure:
+                self._findings.say(f"{replica.source}: its files cannot replace a damaged one: {failure.message}")
+                continue
+            paths.update({each.directory_path: helper.path_of(each) for each in written})
+            return mended
         return None
 
     async def _offer_of(self, replica: ReplayedGroup) -> RemoteHistory:
