@@ -242,7 +242,7 @@ class Questions:
             "max_value": (windows.reduced(np.maximum), f"max({name})"),
             "last_value": (windows.last_values, f"argMax({name}, time)"),
             "avg": (windows.means(), f"avg({name})"),
-            "time_weighted_avg": (windows.held_means(), f"avgWeighted({name}, next - time)"),
+            "time_weighted_avg": (windows.held_means(), f"sum({name} * (next - time)) / sum(next - time)"),
         }
         columns, peer_calls = zip(*[results[function] for function in functions], strict=True)
         options = {"time_weighted_avg": ", 'max_gap'='36500d'"}
