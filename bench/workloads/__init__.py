@@ -88,7 +88,7 @@ WORKLOADS = {
     "one_series": Workload(one_series.one_series, beside=("release", "unconverted", "clickhouse")),
     "one_tag": Workload(one_series.one_tag, beside=("release", "unconverted")),
     "console": Workload(console.console, beside=("unconverted",)),
-    "joined": Workload(age.joined),
+    "ordered": Workload(age.ordered, beside=()),
     "loaded": Workload(age.loaded, beside=()),
     "steady": Workload(age.steady, (3,), release_nodes=3),
     "long_load": Workload(wear.long_load, (3,), release_nodes=3),

@@ -4,24 +4,29 @@ import resource
 import time
 from contextlib import closing
 from dataclasses import dataclass, field, replace
-from itertools import cycle
+from functools import partial
+from itertools import cycle, product
 
 import numpy as np
 import psutil
 
 from bench.plants import operations
 from bench.plants.history import built, create_series, wait_until_settled
-from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, UNJOINED_B, A, B, C, Plant
+from bench.plants.layouts import by_series
+from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, A, B, C, D, Plant
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.formats import FORMAT_9
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365
 OLD_DAYS = 1_826
+ORDERED_DAYS = {A: (3, 1), B: (3, 1), C: (40, 8), D: (40, 8)}
+"""The days of a history, and how many of them lie before its newest span."""
 REPEATS = 9
 LOADED_POINTS = 2_000_000_000
 REQUEST_POINTS = 600_000
@@ -72,23 +77,26 @@ def _compare_ages(run: Run, plant: Plant) -> None:
         _measure_built(_Figures(run, cluster, plant.name, f"{old_days} days", young), plant, old_days)
 
 
-def joined(run: Run) -> None:
-    """The files that remain of four days of plant B, with its real values, against those of plant A."""
-    days = run.scaled(4)
-    plant = replace(UNJOINED_B, is_noisy=True)
-    for cluster in run.clusters:
-        with built(cluster, plant, days, is_migrated=False):
+def ordered(run: Run) -> None:
+    """ORDER HISTORY on the oldest days of each plant, with real values. Its tiles should be those of a built store."""
+    for (plant, (days, ordered_days)), cluster in product(ORDERED_DAYS.items(), run.clusters):
+        name = f"plant {plant.name}"
+        if run.only not in name:
+            continue
+        noisy = replace(plant, is_noisy=True)
+        begin_ms = END_MS - days * DAY_MS
+        with built(cluster, noisy, days, is_migrated=False):
             cluster.start()
-            wait_until_settled(cluster)
-            run.add("merging, CPU s", cluster, cluster.cpu_s())
-            run.add("files a day before", cluster, plant.files_per_day)
-            run.add("files a day afterwards", cluster, _file_count(cluster) / days)
-            run.add("files against plant A's", cluster, _file_count(cluster) / (days * A.files_per_day))
-            # The newest day is still being filled, so most of its files stay, however long the history is.
-            oldest_count = _files_of_day(cluster, END_MS - days * DAY_MS)
-            run.add("files of the oldest day against plant A's", cluster, oldest_count / A.files_per_day)
-            operations.count_of_all(plant, days).cpu_ms(cluster)
-            operations.daily_means(plant, days).cpu_ms(cluster)
+            before = _files_between(cluster, begin_ms, ordered_days)
+            cluster.session.execute("ORDER HISTORY")
+            tiles = wait_for(partial(_tiles_between, cluster, begin_ms, ordered_days), "they are ordered", 4 * 3_600)
+            points = ordered_days * plant.points_per_day
+            run.add(f"{name}, all work since the start, CPU ns a point", cluster, 1e9 * cluster.cpu_s() / points)
+            run.add(f"{name}, bytes a point before", cluster, sum(file.size for file in before) / points)
+            run.add(f"{name}, bytes a point afterwards", cluster, sum(file.size for file in tiles) / points)
+            run.add(f"{name}, tiles", cluster, len(tiles))
+            run.add(f"{name}, tiles of a built store", cluster, len(by_series(noisy, ordered_days * DAY_MS)))
+            operations.daily_means(noisy, days).cpu_ms(cluster)
 
 
 def loaded(run: Run) -> None:
@@ -160,13 +168,19 @@ def _file_count(cluster: Cluster) -> int:
     return len(list(cluster.local.nodes[0].directory.glob(f"data/*/{DATABASE}/*.parquet"))) - 1
 
 
-def _files_of_day(cluster: Cluster, begin_ms: int) -> int:
+def _tiles_between(cluster: Cluster, begin_ms: int, days: int) -> list[DataFile] | None:
+    """None while some of these days are not ordered."""
+    files = _files_between(cluster, begin_ms, days)
+    return files if all(file.is_tile for file in files) else None
+
+
+def _files_between(cluster: Cluster, begin_ms: int, days: int) -> list[DataFile]:
     directory = cluster.local.nodes[0].directory
     (database,) = directory.glob(f"data/*/{DATABASE}")
     with closing(RealDisk(directory, read_only=True)) as disk:
         manifest = load_manifest(disk, f"data/{database.parent.name}")
     assert manifest is not None, "the group has flushed"
-    return sum(begin_ms <= file.min_time < begin_ms + DAY_MS for file in manifest.files)
+    return [file for file in manifest.files if begin_ms <= file.max_time < begin_ms + days * DAY_MS]
 
 
 def _load(cluster: Cluster, plant: Plant, days: int) -> None:
