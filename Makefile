@@ -234,7 +234,7 @@ test-newest:
 	  .ci/newcomer run && \
 	  PINS= .ci/newcomer test
 
-YEARS := tests/years tests/process/test_full_disk.py tests/process/test_nearly_full_disks.py
+YEARS := tests/years tests/process/test_full_disk.py tests/process/test_nearly_full_disks.py tests/process/test_returns_to_full_disks.py
 
 test-years: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10

@@ -1,0 +1,142 @@
+"""With default settings, a node returns to a disk at 80 % although its copy does not fit. Mounting needs root."""
+
+import os
+import time
+
+import numpy as np
+import pyarrow as pa
+import pytest
+
+from iotdb_cluster.cli.local.cluster import LocalCluster
+from tests.process.clusters import log_of, report_of
+from tests.process.conftest import wait_for
+from tests.process.small_disks import MAKE_COMMANDS, fill_to_80_percent, running_on_small_disks
+from tests.process.test_nearly_full_disks import CHANGE_TIMEOUT_S, DATABASE, DAY_MS, FIELDS, Plant, data_files
+
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
+
+DISK_SIZE = "2000M"
+"""A fifth of it and the ballast exceed `disk_reserve_mb`. A copy may use 380 MB of that, or 480 if it frees space."""
+DAYS = 32
+ROWS_A_DAY = 225_000
+"""A day has 18 MB."""
+FIRST_STEP_TIMEOUT_S = 120
+DEVICE = f"{DATABASE}.press"
+
+
+class LargePlant(Plant):
+    """`days` and `prices` are what every replica must have."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.today = time.time_ns() // 1_000_000 // DAY_MS
+        self.days = []
+        self.prices = {}
+
+    def write_days(self, first_age, count):
+        with self.session() as session:
+            for day in range(self.today - first_age, self.today - first_age + count):
+                columns = dict(zip(FIELDS, values_of(day), strict=True))
+                table = pa.table({"device": np.repeat("press", ROWS_A_DAY), "time": times_of(day), **columns})
+                session.insert_table(table, prefix=DATABASE)
+                self.days.append(day)
+                # A file across the border of two partitions would make one range of them, nearly the whole history.
+                session.execute("FLUSH")
+
+    def execute(self, statement):
+        with self.session() as session:
+            session.execute(statement)
+
+    def return_with_kills(self, absent):
+        """The receiver and then both of its sources are killed while its replica is incomplete."""
+        for node in self.cluster.nodes:
+            fill_to_80_percent(node.directory)
+        # A start gives the old segments of the log back. The disk must be at 80 % afterwards.
+        log_bytes = sum(path.stat().st_size for path in (absent.directory / "raft").iterdir())
+        with open(absent.directory / "more", "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, log_bytes)
+        self.cluster.start_node(absent)
+        wait_for(lambda: "snapshot_step_installed" in log_of(absent), "the first step", FIRST_STEP_TIMEOUT_S)
+        assert 2 == self.interrupt_copy(lambda: is_complete(absent))
+
+    def compare_all_replicas(self):
+        """A weak read uses the node's own replica."""
+        wait_for(lambda: self.is_level(self.cluster.nodes), "all replicas are level", CHANGE_TIMEOUT_S)
+        for node in self.cluster.nodes:
+            with self.session(node) as session:
+                session.execute("SET CONSISTENCY LEVEL WEAK")
+                for day in self.days:
+                    during = f"time >= {day * DAY_MS} AND time < {(day + 1) * DAY_MS}"
+                    table = session.query(f"SELECT {', '.join(FIELDS)} FROM {DEVICE} WHERE {during}").to_arrow()
+                    times, *columns = table.columns
+                    assert np.array_equal(times_of(day), times.cast(pa.int64()))
+                    assert np.array_equal(values_of(day), [column.to_numpy() for column in columns])
+                (counts,) = session.query(f"SELECT count(*) FROM {DEVICE}")
+                assert {len(self.days) * ROWS_A_DAY} == set(tuple(counts)[-len(FIELDS) :])
+                assert self.prices == dict(map(tuple, session.query(f"SELECT price FROM {DATABASE}.*")))
+
+
+def times_of(day):
+    return day * DAY_MS + np.arange(ROWS_A_DAY) * (DAY_MS // ROWS_A_DAY)
+
+
+def values_of(day):
+    return np.random.default_rng(day).random((len(FIELDS), ROWS_A_DAY))
+
+
+def is_complete(node):
+    report = report_of(node)
+    return report is not None and bool(report.groups) and not any(group.is_incomplete for group in report.groups)
+
+
+@pytest.fixture
+def plant(tmp_path, monkeypatch):
+    monkeypatch.setitem(MAKE_COMMANDS, "ext4", (DISK_SIZE, MAKE_COMMANDS["ext4"][1]))
+    cluster = LocalCluster.open(tmp_path / "cluster", node_count=3)
+    with running_on_small_disks(cluster):
+        plant = LargePlant(cluster)
+        plant.execute(f"CREATE DATABASE {DATABASE}")
+        plant.write_days(3 * DAYS, DAYS)
+        wait_for(lambda: plant.is_level(cluster.nodes), "all replicas are level")
+        yield plant
+    for image in tmp_path.glob("*.img"):
+        image.unlink()
+
+
+def test_all_that_the_node_has_is_expired(plant):
+    absent = plant.cluster.nodes[2]
+    plant.cluster.kill(absent)
+    plant.execute(f"SET TTL TO {DATABASE} {(DAYS + 8) * DAY_MS}")
+    plant.days.clear()
+    wait_for(lambda: not data_files(plant.cluster.nodes[0]), "the old days expire", CHANGE_TIMEOUT_S)
+    plant.write_days(DAYS, DAYS - 2)
+    plant.return_with_kills(absent)
+    plant.compare_all_replicas()
+
+
+def test_a_price_for_each_day_has_changed_the_whole_history(plant):
+    absent = plant.cluster.nodes[2]
+    plant.cluster.kill(absent)
+    plant.prices = {day * DAY_MS + DAY_MS // 2: day + 0.5 for day in plant.days}
+    plant.execute(f"INSERT INTO {DATABASE}.tariff(time, price) VALUES {', '.join(map(str, plant.prices.items()))}")
+    plant.write_days(2 * DAYS, 3)
+    plant.return_with_kills(absent)
+    plant.compare_all_replicas()
+
+
+def test_a_node_rejoins_beside_its_old_files(plant, run_command):
+    node = plant.cluster.nodes[2]
+    plant.cluster.kill(node)
+    old_files = data_files(node)
+    plant.write_days(2 * DAYS, 1)
+    for each in plant.cluster.nodes:
+        fill_to_80_percent(each.directory)
+    conf = str(node.directory / "conf")
+    try:
+        done = run_command("rejoin", "-c", conf)
+        assert 0 == done.returncode, done
+    finally:
+        run_command("stop", "-c", conf)
+    plant.cluster.start_node(node)
+    plant.compare_all_replicas()
+    assert old_files.keys() == {path.stat().st_ino for path in node.directory.glob("left-*/data/*/*/*.parquet")}
