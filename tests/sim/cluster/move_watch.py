@@ -148,6 +148,8 @@ class MoveWatch:
             if paths:
                 yield f"23: {paths} are still here"
             return
+        if any(store.history.disputes.verdict_on(path).outvoted for path in parts):
+            return  # A scene has planted a wrong value here. The target must get the content of the other members.
         digest = content_hash(store, whole) + series_hash(store, series)
         if step.kind is MoveStep.FENCE and self._fenced.setdefault(step.move, digest) != digest:
             yield f"22: what is in {paths} differs between members"

@@ -58,6 +58,15 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
     assert [value, 2] == [follower.store.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
 
 
+def test_a_replica_does_not_keep_a_side_that_is_damaged():
+    absence = Absence(disk=SimDisk(Random(1)))
+    store = absence.follower.store
+    store.history.disputes.add("root.sg", [Span(300, 309)])
+    store.note_damage(files_of(absence.follower)[1].directory_path, "a test")
+    absence.miss(day(6))
+    assert [2, 3, 6] == absence.catch_up()
+
+
 def test_a_disputed_file_is_kept_once_beside_the_namesake_of_an_earlier_replica():
     absence, path = dispute()
     follower, disk = absence.follower, absence.follower.disk
