@@ -52,11 +52,11 @@ def _address(cluster: Cluster, plant: Plant, length_ms: int, *, is_held: bool) -
 
 def _draw(browser: Browser, address: str, points: int, timeout_ms: int) -> None:
     """Open a chart. Raise unless it appears in time, and its legend counts all points."""
-    with browser.new_context(timezone_id="UTC", locale="en-US") as context:
+    with browser.new_context(timezone_id="UTC") as context:
         page = context.new_page()
         page.goto(address)
         alerts = page.get_by_role("alert")
         expect(page.locator(".chart canvas").or_(alerts).first).to_be_visible(timeout=timeout_ms)
         if alerts.count():
             raise AssertionError(f"{address} shows: {alerts.first.inner_text()}")
-        expect(page.locator(".legend td.number").first).to_have_text(f"{points:,}")
+        expect(page.locator(".legend td.number").first).to_have_attribute("title", str(points))
