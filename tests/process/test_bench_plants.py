@@ -8,12 +8,14 @@ import pyarrow.parquet as pq
 import pytest
 
 from bench.plants.history import History
-from bench.plants.plant import DAY_MS, END_MS, HOUR_MS, A
+from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, A, C, D
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY, read_index
 from iotdb_cluster.storage.timeseries.parquet.hours import read_hours
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table
+from iotdb_cluster.storage.timeseries.parquet.usable import content_steps
+from iotdb_cluster.types.formats import FORMAT_10
 
 SMALL = replace(A, devices=3, fields=2, files_ms=(12 * HOUR_MS,))
 
@@ -41,3 +43,15 @@ def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
     (segment,) = index.hours.segments
     hours = read_hours(path.read_bytes()[slice(*segment.offsets[:2])], segment, index.parts, HOUR_MS)
     assert file.min_time == hours.first[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("plant", [C, replace(D, fields=40)])
+def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, tmp_path):
+    history = History(plant, 1, tmp_path / DATABASE, FORMAT_10, is_past=True)
+    file = history.files[0]
+    assert plant.reports_by_exception != file.is_tile
+    with closing(RealDisk(tmp_path.parent, read_only=True)) as disk:
+        list(content_steps(disk, tmp_path.name, file))
+    times = pq.read_table(history.directory / file.name, columns=["time"])["time"].cast("int64").to_numpy()
+    assert np.isin(plant.points(0, 0, END_MS - DAY_MS, END_MS)[0], times).all()

@@ -1,8 +1,10 @@
 """Aggregates of a history that is ordered by series open only the files that they need."""
 
 import asyncio
+from random import Random
 from unittest.mock import Mock, patch
 
+import numpy as np
 import pytest
 
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
@@ -14,9 +16,13 @@ from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.formats import FORMAT_9, FORMAT_10
+from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import by_scans
-from tests.storage.timeseries.ordered import PUMPS, all_times, controller, order, own_time, pumps
+from tests.server.query.local_series import by_readers, by_scans
+from tests.storage.timeseries.ordered import END, PUMPS, TAGS, all_times, controller, order, own_time, pumps
+from tests.storage.timeseries.timeseries_model import tablet
+
+SMALL_SUMMARIES = {"hours_per_day": 86_400_000 // 4, "summary_files": 4, "summary_hour_points": 1}
 
 
 def wanted(devices, name, function):
@@ -24,11 +30,25 @@ def wanted(devices, name, function):
     return [WantedSeries(at, f"root.sg.{device}", key, frozenset({function})) for at, device in enumerate(devices)]
 
 
-def results_and_files(bench, series, bounds, windows=None):
+def order_and_summarize(bench):
+    assert order(bench)
+    assert write_next_summary(bench.store)
+    while write_next_summary(bench.store):
+        pass
+
+
+def results_of(aggregator, series, windows=None):
+    """For each series, its result by the number of each window that has one."""
     (function,) = series[0].functions
+    grid = Grid.of(windows)
+    found = asyncio.run(aggregator.aggregate(grid))
+    columns = [found[one.position].result(function).present(np.arange(grid.count)) for one in series]
+    return [dict(zip(column.times.tolist(), column.values.tolist(), strict=True)) for column in columns]
+
+
+def results_and_files(bench, series, bounds, windows=None):
     with patch.object(FileAccess, "index_of", autospec=True, side_effect=FileAccess.index_of) as index_of:
-        found = asyncio.run(by_scans(bench.store, series, bounds).aggregate(Grid.of(windows)))
-    results = [found[one.position].result(function).values.tolist() for one in series]
+        results = results_of(by_scans(bench.store, series, bounds), series, windows)
     return results, [call.args[1] for call in index_of.mock_calls]
 
 
@@ -58,10 +78,37 @@ def test_no_node_gets_a_choice_of_rows_that_its_release_refuses(cluster_format, 
 
 
 def test_summaries_answer_for_a_past_hour_of_all_devices():
-    bench = pumps(hours_per_day=86_400_000 // 4, summary_files=4, summary_hour_points=1)
+    bench = pumps(**SMALL_SUMMARIES)
     question = wanted(PUMPS, "v", Function.SUM), (4, 7)
     expected, _ = results_and_files(bench, *question)
-    assert order(bench)
-    while write_next_summary(bench.store):
-        pass
+    order_and_summarize(bench)
     assert (expected, []) == results_and_files(bench, *question)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("times_of_tag", [all_times, own_time])
+def test_scans_that_skip_bands_agree_with_readers_after_late_points_and_deletions(times_of_tag):
+    random = Random(0)
+    bench = controller(times_of_tag, **SMALL_SUMMARIES)
+    order_and_summarize(bench)
+    for step in range(12):
+        tag, time = random.choice(TAGS), random.randrange(END)
+        late = tablet("root.sg.plc", {tag: (DataType.INT64, [-step])}, [time])
+        bench.write(random.choice([late, DeletePlan(time + 9, f"root.sg.plc.{tag}", first=time)]))
+        if step % 3 == 0:
+            bench.flush()
+        for function in Function:
+            series = wanted(["plc"], random.choice([tag, *TAGS[:2]]), function)
+            bounds = random.choice([(0, END), tuple(sorted(random.sample(range(END), 2)))])
+            windows = random.choice([None, Windows(*bounds, 4, 4)])
+            read = results_of(by_readers(bench.store, series, bounds, windows), series, windows)
+            assert read == results_and_files(bench, series, bounds, windows)[0], (step, function)
+
+
+@pytest.mark.parametrize("function", [Function.FIRST_VALUE, Function.LAST_VALUE])
+def test_a_search_from_an_end_goes_on_through_pages_of_one_device(function):
+    bench = pumps(**SMALL_SUMMARIES, stretch_files=2)
+    order_and_summarize(bench)
+    series = wanted(["gone", *PUMPS[::-1]], "v", function)
+    expected = results_of(by_readers(bench.store, series, (3, 30)), series)
+    assert expected == results_of(by_scans(bench.store, series, (3, 30), page_cells=1), series)
