@@ -139,10 +139,10 @@ class Plant:
 A = Plant("A", devices=500, fields=10, step_ms=1_000, files_ms=(HOUR_MS, HOUR_MS // 2))
 
 UNJOINED_B = replace(A, name="unjoined-B", devices=25, fields=200, has_own_names=True)
-"""A's number of series as 25 controllers. Before format 9, it has 25 files for each of A's."""
+"""A's number of series as 25 controllers. Its flushes make 25 files for each of A's."""
 
 B = replace(UNJOINED_B, name="B", files_ms=(DAY_MS,))
-"""The same once its partitions are joined."""
+"""The same once 0.8.0 has joined its partitions."""
 
 C = Plant("C", devices=200, fields=10, step_ms=10_000, files_ms=(DAY_MS,))
 
