@@ -23,6 +23,7 @@ from bench.workloads.random_history import (
     paced_rows,
     write_history,
 )
+from bench.workloads.ways_back import compare_ways_back
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
@@ -32,10 +33,14 @@ WAIT_S = 3_600
 
 
 def returns(run: Run) -> None:
-    """A node returns after its log was dropped, repairs a file, and serves a backup, with 200 MB and with 2 GB."""
+    """A node returns by the cheaper way. With 200 MB and with 2 GB, it gets a copy, a repair, and serves a backup."""
     long_count = run.scaled(REQUESTS, least=HISTORY_FACTOR)
     missed = run.scaled(MISSED_REQUESTS, least=3)
     for cluster in run.clusters:
+        if run.only in "sensor values":
+            compare_ways_back(run, cluster)
+        if run.only not in "history":
+            continue
         short_bytes = _with_history(run, cluster, "short history", long_count // HISTORY_FACTOR, missed)
         long_bytes = _with_history(run, cluster, "long history", long_count, missed)
         run.add("a return, with ten times the history", cluster, long_bytes / short_bytes)
