@@ -205,7 +205,7 @@ class FileReader:
     def column_bytes(self, row_group: int) -> int:
         """About how much of the cache one column of a row group takes."""
         is_scaled = self.index.form is FileForm.SCALED and NOT_SCALED not in self.index.digits[row_group]
-        value_bytes = _COMPACT_VALUE_BYTES if is_scaled and self._is_shared(row_group) else VALUE_BYTES
+        value_bytes = _COMPACT_VALUE_BYTES if is_scaled and self._is_kept_compact(row_group) else VALUE_BYTES
         return value_bytes * self.index.row_groups[row_group]
 
     def statistics(self, parts: Positions, column: ColumnKey, names: Sequence[str]) -> RunStatistics:
@@ -322,7 +322,7 @@ class FileReader:
         """Decode the columns at ascending positions."""
         with self._noticing_damage():
             if self.index.form is FileForm.SCALED:
-                found = self._unscaled(row_group, positions, is_compact=keep and self._is_shared(row_group))
+                found = self._unscaled(row_group, positions, is_compact=keep and self._is_kept_compact(row_group))
             else:
                 arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
                 found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
@@ -361,8 +361,11 @@ class FileReader:
                 found[at] = with_plain(unscaled, plain[at]) if at in plain else unscaled
         return found
 
-    def _is_shared(self, row_group: int) -> bool:
-        return self.index.row_groups[row_group] >= SHARED_ROWS and self.index.extent_of(row_group)[0] >= SHARED_PARTS
+    def _is_kept_compact(self, row_group: int) -> bool:
+        if self.index.row_groups[row_group] < SHARED_ROWS:
+            # A tile has short row groups if its device has many bands. A reader of whole rows needs one of each.
+            return self.file.is_tile
+        return self.index.extent_of(row_group)[0] >= SHARED_PARTS
 
     def _type_at(self, position: int) -> DataType | None:
         """The type of the column at a position. None for the times."""
