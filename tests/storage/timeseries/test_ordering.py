@@ -244,7 +244,7 @@ def test_what_happens_meanwhile_counts(event, is_switched, is_written):
         run(switch)
     assert expected == all_points(bench)
     assert is_switched == bool(tiles_of(bench))
-    assert not bench.store.is_ordering and bench.store.damage is None
+    assert not bench.store.is_ordering and not bench.store._place.health.damaged
     assert not unnamed_files(bench)
     bench.reopen()
     bench.store.begin_sweep()
