@@ -17,6 +17,8 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
 
 DISK_SIZE = "2000M"
 """A fifth of it and the ballast exceed `disk_reserve_mb`. A copy may use 380 MB of that, or 480 if it frees space."""
+FIRST_DAY = 18_675
+"""It is fixed, because the borders of the partitions decide how large the ranges are."""
 DAYS = 32
 ROWS_A_DAY = 225_000
 """A day has 18 MB."""
@@ -29,19 +31,17 @@ class LargePlant(Plant):
 
     def __init__(self, cluster):
         super().__init__(cluster)
-        self.today = time.time_ns() // 1_000_000 // DAY_MS
         self.days = []
         self.prices = {}
 
-    def write_days(self, first_age, count):
+    def write_days(self, first, count):
         with self.session() as session:
-            for day in range(self.today - first_age, self.today - first_age + count):
+            for day in range(first, first + count):
                 columns = dict(zip(FIELDS, values_of(day), strict=True))
                 table = pa.table({"device": np.repeat("press", ROWS_A_DAY), "time": times_of(day), **columns})
                 session.insert_table(table, prefix=DATABASE)
                 self.days.append(day)
-                # A file across the border of two partitions would make one range of them, nearly the whole history.
-                session.execute("FLUSH")
+            session.execute("FLUSH")
 
     def execute(self, statement):
         with self.session() as session:
@@ -90,13 +90,14 @@ def is_complete(node):
 
 
 @pytest.fixture
-def plant(tmp_path, monkeypatch):
-    monkeypatch.setitem(MAKE_COMMANDS, "ext4", (DISK_SIZE, MAKE_COMMANDS["ext4"][1]))
+def plant(request, tmp_path, monkeypatch):
+    disk_size = getattr(request, "param", DISK_SIZE)
+    monkeypatch.setitem(MAKE_COMMANDS, "ext4", (disk_size, MAKE_COMMANDS["ext4"][1]))
     cluster = LocalCluster.open(tmp_path / "cluster", node_count=3)
     with running_on_small_disks(cluster):
         plant = LargePlant(cluster)
         plant.execute(f"CREATE DATABASE {DATABASE}")
-        plant.write_days(3 * DAYS, DAYS)
+        plant.write_days(FIRST_DAY, DAYS)
         wait_for(lambda: plant.is_level(cluster.nodes), "all replicas are level")
         yield plant
     for image in tmp_path.glob("*.img"):
@@ -109,17 +110,20 @@ def test_all_that_the_node_has_is_expired(plant):
     plant.execute(f"SET TTL TO {DATABASE} {(DAYS + 8) * DAY_MS}")
     plant.days.clear()
     wait_for(lambda: not data_files(plant.cluster.nodes[0]), "the old days expire", CHANGE_TIMEOUT_S)
-    plant.write_days(DAYS, DAYS - 2)
+    today = time.time_ns() // 1_000_000 // DAY_MS
+    plant.write_days(today - DAYS, DAYS - 2)
     plant.return_with_kills(absent)
     plant.compare_all_replicas()
 
 
+@pytest.mark.parametrize("plant", ["2800M"], indirect=True)
 def test_a_price_for_each_day_has_changed_the_whole_history(plant):
+    """Of the 605 MB that differ, 501 are one range, because files cross a border. A copy may use about 535."""
     absent = plant.cluster.nodes[2]
     plant.cluster.kill(absent)
     plant.prices = {day * DAY_MS + DAY_MS // 2: day + 0.5 for day in plant.days}
     plant.execute(f"INSERT INTO {DATABASE}.tariff(time, price) VALUES {', '.join(map(str, plant.prices.items()))}")
-    plant.write_days(2 * DAYS, 3)
+    plant.write_days(FIRST_DAY + DAYS, 3)
     plant.return_with_kills(absent)
     plant.compare_all_replicas()
 
@@ -128,7 +132,7 @@ def test_a_node_rejoins_beside_its_old_files(plant, run_command):
     node = plant.cluster.nodes[2]
     plant.cluster.kill(node)
     old_files = data_files(node)
-    plant.write_days(2 * DAYS, 1)
+    plant.write_days(FIRST_DAY + DAYS, 1)
     for each in plant.cluster.nodes:
         fill_to_80_percent(each.directory)
     conf = str(node.directory / "conf")
