@@ -420,7 +420,7 @@ def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = No
     if set(map(type, (version, clean, rows, min_time, max_time, size, *checks))) != {int}:
         raise ValueError(f"the entry of {name} has something else in place of a whole number")
     digest = bytes.fromhex(digest)
-    names, is_tile = more or (None, False)
+    names, is_tile = more or ((), False)
     series = series_range(*names) if more else None
     numbers = version, clean, rows, min_time, max_time, size
     return DataFile(name, database, *numbers, digest, tuple(checks), facts, series, bool(is_tile))
