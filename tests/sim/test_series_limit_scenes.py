@@ -81,7 +81,7 @@ def test_before_format_8_only_the_limit_of_the_leader_counts():
     scene.sql(NEW_SERIES)
 
 
-def test_a_node_above_its_limit_opens_whole_and_a_small_new_one_takes_its_replicas():
+def test_a_node_above_its_limit_opens_whole_and_a_small_new_one_takes_its_replicas_only_with_a_higher_limit():
     scene = QueryScene()
     fill(scene)
     fill(scene, 10)
@@ -95,6 +95,10 @@ def test_a_node_above_its_limit_opens_whole_and_a_small_new_one_takes_its_replic
     second = scene.add()
     scene.balanced()
     scene.remove(first)
+    scene.run_ms(3 * PROBES_MS)
+    assert "series_do_not_fit" in dict(problems(scene))
+    assert second.node.report().series.size_bytes < MIB
+    restart_with_limit(scene, second, 3)
     scene.until(lambda: not first.is_alive, 300_000)
     assert 21 == len(scene.rows("SHOW TIMESERIES root.notes.**"))
     assert second.node.report().series.size_bytes > 2 * MIB
