@@ -395,10 +395,17 @@ class SnapshotReceiver:
                 await self._in_time(installed)
             if store.awaited is None or result.manifest.awaited is None:
                 return
-            # The next step needs the room of the replaced files. Their removal is ahead of this task in the queue.
-            removed: Pending[None] = Pending()
-            context.submit(partial(removed.resolve, None))
-            await self._in_time(removed)
+            await self._wait_for_removals()
+
+    async def _wait_for_removals(self) -> None:
+        """The next step needs the room of the replaced files. Their removal is ahead of this task in the queue."""
+        removed: Pending[None] = Pending()
+
+        def note_removed() -> None:
+            removed.resolve(None)
+
+        self._context.submit(note_removed)
+        await self._in_time(removed)
 
     async def _in_time(self, pending: Pending[T]) -> T:
         deadline = Deadline.after(self._context.clock, self._context.settings.snapshot_timeout_ms)
