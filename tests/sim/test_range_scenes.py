@@ -119,23 +119,25 @@ def test_two_survivors_repair_each_other_while_both_damaged_ranges_are_being_wri
     scene = plant(log_keep_entries=1_000)
     *survivors, dead = scene.nodes
     scene.crash(dead)
-    # The rows of each day go to files of their own, as they would in two databases.
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.file_set.FileSet.span_at", span_of_day)
+
+    def write_and_flush_apart():
+        for node in survivors:
+            scene.write(DEVICES[0], [*range(0, 30, 10), *range(DAY_MS, DAY_MS + 30, 10)])
+            scene.run_ms(30)
+            for member in scene.replicas_at(node):
+                member.flush_soon()
+
+    write_and_flush_apart()
     for day, node in enumerate(survivors):
         damage(scene, node, day)
-    for _ in range(400):
-        scene.write(DEVICES[0], [5, DAY_MS + 5])
-        scene.run_ms(30)
-        if are_undamaged(survivors):
+    for _ in range(100):
+        write_and_flush_apart()
+        damaged = [node for node in survivors if node.node.report().damaged_groups]
+        if not damaged:
             break
-    assert are_undamaged(survivors)
+    assert [] == damaged
     dead.start()
     scene.compare_all_replicas()
-
-
-def span_of_day(files, time):
-    first = time - time % DAY_MS
-    return first, first + DAY_MS - 1
 
 
 @pytest.mark.parametrize("victim", [0, pytest.param(1, marks=pytest.mark.long)], ids=["receiver", "source"])
