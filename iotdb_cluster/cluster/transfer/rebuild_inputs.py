@@ -1,8 +1,8 @@
-"""Finds the files of a helper from which a decayed file can be written again (`storage/timeseries/jobs/rebuild.py`)."""
+"""Finds the files of a helper from which a decayed file can be written again."""
 
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
-from iotdb_cluster.storage.timeseries.jobs.rebuild import Rebuild, may_share_points
+from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, may_share_points
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.periods import TimeRange, overlapping

@@ -9,9 +9,9 @@ from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.pending import drive
-from iotdb_cluster.storage.timeseries.jobs import rebuild as rebuild_job
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
-from iotdb_cluster.storage.timeseries.jobs.rebuild import rebuilt
+from iotdb_cluster.storage.timeseries.ordering import rebuild as rebuild_job
+from iotdb_cluster.storage.timeseries.ordering.rebuild import rebuilt
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType

@@ -15,8 +15,8 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import damaged_files, without_files
-from iotdb_cluster.storage.timeseries.jobs.rebuild import rebuilt
 from iotdb_cluster.storage.timeseries.jobs.snapshots import restricted
+from iotdb_cluster.storage.timeseries.ordering.rebuild import rebuilt
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
 from iotdb_cluster.types.disk import Disk

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.transfer.copy_plan import plan_copy, staged_name
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.staging import StagingArea
 from iotdb_cluster.errors import DiskNearlyFull, RequestError
-from iotdb_cluster.storage.timeseries.jobs.rebuild import Rebuild, rebuilt
+from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, rebuilt
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB

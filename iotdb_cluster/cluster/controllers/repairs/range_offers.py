@@ -17,7 +17,7 @@ from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.timeseries.jobs.rebuild import Rebuild
+from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex

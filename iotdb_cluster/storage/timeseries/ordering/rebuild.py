@@ -20,7 +20,8 @@ from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, ReadCache
+from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import write_data_file
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, Indexed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
