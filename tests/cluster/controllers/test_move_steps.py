@@ -45,7 +45,10 @@ class Leader:
             install_of=lambda move: self.install,
         )
         reports = SimpleNamespace(report=lambda key, payload, now_ms: self._done.append(key[1]))
-        reachability = SimpleNamespace(is_copying=lambda node, now_ms: node in self.copying)
+        reachability = SimpleNamespace(
+            is_copying=lambda node, now_ms: node in self.copying,
+            series_fit=SimpleNamespace(admits_move=lambda move: True),
+        )
         self._controller = MoveController(context, copies, reports, reachability)
 
     def check(self, book, now_ms=0):

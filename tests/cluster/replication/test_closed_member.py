@@ -20,6 +20,7 @@ class Suspended(RaftMember):
         self.group = GroupId(7)
         self.is_closed = False
         self._waiting, self._reads = WaitingProposals(), WaitingReads()
+        self._held_entries = []
         self.suspend()
 
     def apply_entry(self, entry: Entry) -> Any:
