@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.process.conftest import wait_for
 from tests.upgrade.content import content_at
-from tests.upgrade.releases import Machine, Release, kill_all, wait_until_settled
+from tests.upgrade.releases import Machine, Release, ShortPartitions, kill_all, wait_until_settled
 
 FIXTURES = Path(__file__).parent / "fixtures"
 NETWORK = "127.77.0"
@@ -32,8 +32,13 @@ SCENARIOS = [
 Before format 9, the fourth node of `moving` has only begun to join, and has no data group yet.
 """
 
-FURTHER_FIXTURES = [(8, "four-installed-killed")]
-"""`installed` is what `moving` is from format 9 on. It has a name of its own, because released fixtures stay."""
+FURTHER_FIXTURES = [(8, "four-installed-killed"), (10, "one-ordered-killed")]
+"""`installed` is what `moving` is from format 9 on. It has a name of its own, because released fixtures stay.
+
+`ordered` is like `files`, with such short partitions that one database has tiles and bands.
+"""
+
+ORDERED_CELLS = 4_000
 
 
 def write(release, machine, turn, kept):
@@ -49,6 +54,10 @@ def flush(release, machines):
     wait_for(lambda: all(manifests(machine) != old for machine, old in zip(machines, before, strict=True)), "a flush")
 
 
+def has_tiles(machine):
+    return any("span_ordered" in line and "root.tiled" in line for line in machine.log().splitlines())
+
+
 def manifests(machine):
     return {path: path.read_bytes() for path in machine.data.glob("data/*/manifest")}
 
@@ -59,6 +68,8 @@ def running_cluster(release, nodes, kept, directory, *, ports=None):
     machines = [Machine(directory / f"n{number}", f"{NETWORK}.{number}", ports) for number in range(1, 5)]
     members, spare = machines[: 1 if nodes == "one" else 3], machines[3]
     settings = {} if kept == "log" else {"log_keep_entries": 20}
+    if kept == "ordered":
+        release = ShortPartitions(release.tree, release.format, ORDERED_CELLS)
     try:
         for machine in members:
             machine.start(release, members, **settings)
@@ -67,6 +78,8 @@ def running_cluster(release, nodes, kept, directory, *, ports=None):
             write(release, members[0], turn, kept)
             if kept != "log":
                 flush(release, members)
+            if kept == "ordered":
+                wait_for(lambda: has_tiles(machines[0]), "a span is ordered", 120)
         if nodes == "three" and kept == "files":
             spare.start(release, members, joins=True, **settings)
             wait_until_settled(machines)

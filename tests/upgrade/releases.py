@@ -28,6 +28,7 @@ COMMITS = {
     7: "fe75ddab",
     8: "bdb013a9",
     9: "08377f7f",
+    10: "662eef92",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
@@ -78,13 +79,13 @@ class Release:
 
 @dataclass(frozen=True)
 class ShortPartitions(Release):
-    """Its nodes have partitions of so many cells. Those of the present tree order their spans within seconds."""
+    """Its nodes have partitions of so many cells. From format 10 on, they order their spans within seconds."""
 
     cells: int
 
     def python(self, *arguments, **more):
         if arguments[:2] == ("-m", "iotdb_cluster"):
-            script = "quick_ordering.py" if self.tree == PROJECT else "short_partitions.py"
+            script = "quick_ordering.py" if self.format >= 10 else "short_partitions.py"
             arguments = (Path(__file__).with_name(script), self.cells, *arguments[2:])
         return super().python(*arguments, **more)
 

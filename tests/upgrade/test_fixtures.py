@@ -37,8 +37,9 @@ LANDING_CLUSTERS = (
     (1, "three-log-killed"),
     (NEWEST_FORMAT - 1, "three-log-killed"),
     (NEWEST_FORMAT, "four-moving-killed"),
+    (10, "one-ordered-killed"),
 )
-"""So are these clusters: the oldest one, that of the last upgrade, and one in the middle of a move."""
+"""So are these clusters: the oldest one, that of the last upgrade, one in the middle of a move, and one with tiles."""
 
 
 def flush(scene):
@@ -69,6 +70,16 @@ def test_a_directory_opens_whole_and_stays_so(number, scenario):
         node.crash(power_loss=True)
     scene.start_all()
     assert scene.expected == scene.content(scene.nodes[-1])
+
+
+@pytest.mark.slow
+def test_the_ordered_fixture_has_bands():
+    scene = Opened("format10-one-ordered-killed")
+    scene.start_all()
+    (member,) = scene.nodes[0].node.groups
+    ranges = {file.series for file in member.store.data_files() if file.is_tile}
+    for device in ("root.tiled.wide", "root.tiled.plc"):
+        assert len([series for series in ranges if series.first_device == device]) > 1
 
 
 @pytest.mark.slow

@@ -304,6 +304,24 @@ def tag_keys_of_format_9(session, turn):
     session.insert_row("root.keyed.press.a", turn, ["v"], [turn])
 
 
+def tiles_of_format_10(session, turn):
+    """Nine days of a narrow, a wide and a sparse device. Later rounds overwrite and delete points of their tiles."""
+    day_ms = 86_400_000
+    first = 18_432 * day_ms
+    if turn == 1:
+        wide_names = [f"w{column:03}" for column in range(260)]
+        for day in range(9):
+            times = range(first + day * day_ms, first + (day + 1) * day_ms, day_ms // 100)
+            session.insert_rows([("root.tiled.pump", time, ["p"], [time % 97 / 10]) for time in times])
+            session.insert_rows([("root.tiled.wide", time, wide_names, [day] * 260) for time in times[::50]])
+            session.insert_rows([("root.tiled.plc", time, [f"t{at % 40:02}"], [at]) for at, time in enumerate(times)])
+        # Only a later point completes the span.
+        session.insert_row("root.tiled.pump", first + 40 * day_ms, ["p"], [0.5])
+    else:
+        session.insert_row("root.tiled.plc", first + turn * day_ms, ["t00"], [-turn])
+        session.execute(f"DELETE FROM root.tiled.wide.w00{turn} WHERE time = {first + day_ms}")
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -334,3 +352,7 @@ if __name__ == "__main__":
             if number >= 9:
                 deletes_of_format_9(session, turn)
                 tag_keys_of_format_9(session, turn)
+            if number >= 10:
+                session.execute("ORDER HISTORY")
+                if kept == "ordered":
+                    tiles_of_format_10(session, turn)
