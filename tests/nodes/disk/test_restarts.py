@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import Corruption, StartRefused
+from iotdb_cluster.errors import Corruption, RequestError, StartRefused
 from iotdb_cluster.server.node.cluster_node import ClusterNode
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE
 from iotdb_cluster.storage.partition.slots import slot_of
@@ -198,7 +198,7 @@ def test_a_damaged_file_refuses_the_start_and_is_named_with_the_offset(stopped, 
         path.write_bytes(whole)
 
 
-@pytest.mark.parametrize("pattern", ["raft/*.log", "data/*/root.kept/*", "data/*/manifest", "identity"])
+@pytest.mark.parametrize("pattern", ["raft/*.log", "data/*/manifest", "identity"])
 def test_a_missing_file_refuses_the_start(stopped, pattern):
     path = named(stopped, pattern)
     whole = path.read_bytes()
@@ -212,6 +212,23 @@ def test_a_missing_file_refuses_the_start(stopped, pattern):
 
 
 def test_refused_starts_leave_the_directory_unchanged(stopped):
+    with running([stopped]):
+        check(stopped, 100, 200)
+
+
+def test_a_missing_data_file_fails_its_reads_until_it_is_put_back(stopped):
+    path = named(stopped, "data/*/root.kept/*")
+    whole = path.read_bytes()
+    path.unlink()
+    try:
+        with (
+            running([stopped]),
+            Session([stopped.client_address]) as session,
+            pytest.raises(RequestError, match=path.name),
+        ):
+            list(session.query(f"SELECT * FROM {DEVICE}"))
+    finally:
+        path.write_bytes(whole)
     with running([stopped]):
         check(stopped, 100, 200)
 
