@@ -5,14 +5,16 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
+from iotdb_cluster import settings
 from iotdb_cluster.cli.status_tables import show_notices
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.cluster.datagroup import way_back
+from iotdb_cluster.cluster.datagroup import log_keeping, way_back
 from iotdb_cluster.cluster.datagroup.archive_sending import ArchiveSender
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
@@ -50,7 +52,7 @@ class ReturnScene(AbsenceScene):
         for _ in range(3 * IN_MEMORY):
             self.row_count += 1
             self.sql(f"INSERT INTO {DEVICE}(time, state) VALUES ({-self.row_count}, '{'on' * 2_500}')")
-        self.run_ms(1_500)
+        self.run_ms(self.leading.settings.election_timeout_max_ms + 1_500)
         assert self.archived()
 
     def miss_late_point(self):
@@ -96,13 +98,37 @@ def test_a_late_point_at_the_end_of_an_absence_makes_the_log_cheaper_and_each_re
     assert {"files"} == scene.ways_back()
 
 
-def test_the_copy_has_the_points_that_the_leader_had_not_flushed(scene):
+@pytest.mark.parametrize("has_archive", [True, False])
+def test_the_copy_has_the_points_that_the_leader_had_not_flushed(scene, has_archive):
     scene.begin().miss_new_rows()
     leader = scene.member(scene.leading, scene.group)
+    scene.sql("FLUSH")
+    if not has_archive:
+        leader.log_keeper.archive.clear()
     while not leader.store.memory_bytes:
-        scene.sql(f"INSERT INTO {DEVICE}(time, price) VALUES (-1, 1)")
+        scene.sql(f"INSERT INTO {DEVICE}(time, state) VALUES (-1, '{'on' * 600}')")
     assert {"files"} == scene.ways_back()
     assert 0 == scene.member(scene.absent, scene.group).store.memory_bytes
+
+
+@pytest.mark.parametrize("way", ["files", "entries"])
+def test_the_way_is_chosen_although_memory_could_keep_all_missed_entries(scene, monkeypatch, way):
+    monkeypatch.setattr(settings, "LOG_MEMORY_ENTRIES", 20_000)
+    monkeypatch.setattr(log_keeping, "MIB", MIB)
+    scene.begin().miss_new_rows()
+    if way == "entries":
+        scene.miss_late_point()
+    assert {way} == scene.ways_back()
+
+
+def test_a_copy_that_would_replace_a_side_of_a_dispute_is_declined(scene):
+    scene.begin()
+    scene.sql(f"INSERT INTO {DEVICE}(time, price) VALUES (-1, 1)")
+    scene.sql("FLUSH")
+    scene.settle()
+    scene.member(scene.absent, scene.group).store.history.disputes.add("root.plant", [Span(-1, -1)])
+    scene.miss_new_rows()
+    assert {"entries"} == scene.ways_back()
 
 
 @pytest.mark.parametrize(

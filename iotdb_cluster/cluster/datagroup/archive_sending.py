@@ -53,15 +53,21 @@ class ArchiveSender:
         # A full follower refuses inserts. After deletions, it may have room for a snapshot.
         lacks_room = to in self._failed and self._member.room.is_full(to.identifier)
         self._failed.discard(to)
-        if progress is None or lacks_room or not self._has_entries(progress.next_index, at_least):
+        if progress is None or lacks_room:
             self._send_snapshot(request)
+            return
+        unflushed_bytes = self._keeper.bytes_after(self._member.store.covered.index)
+        if not self._has_entries(progress.next_index, at_least):
+            if self._ways.delays_copy(to, unflushed_bytes):
+                self._report_failure(request)
+            else:
+                self._send_snapshot(request)
             return
         missed_bytes = self._keeper.bytes_after(progress.next_index - 1)
         match self._ways.choose(to, missed_bytes):
             case Way.UNDECIDED:
                 self._report_failure(request)
             case Way.COPY:
-                unflushed_bytes = self._keeper.bytes_after(self._member.store.covered.index)
                 self._snapshots.send(self._member, to, at_least, missed_bytes - unflushed_bytes)
             case Way.LOG:
                 self._send_from(request, progress.next_index)

@@ -6,6 +6,7 @@ import structlog
 
 from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.way_back import is_worth_a_flush
 from iotdb_cluster.cluster.raft.events import Compact, Event
 from iotdb_cluster.storage.logstore.archive import EntryRun, LogArchive
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -38,6 +39,8 @@ class LogKeeper:
 
     - A follower is awaited while its missing entries are smaller than the data files, or as small as a usual log.
       `log_keep_mb` and `log_keep_entries` replace that rule if the user has set them.
+    - The core sends all that its log has. So the log drops the first entry that an absent follower lacks, as soon as
+      the missed ones are large. `WayChooser` is then asked at the return.
     - The archive gives way long before the disk is low. Without room, the log awaits a follower as far as it can.
     - Neither keeps an install that the files cover (`installs.py`). So the archive never prevents a merge.
 
@@ -69,10 +72,35 @@ class LogKeeper:
         return archived_bytes + entries.bytes_behind(index)
 
     def after_turn(self, now_ms: int) -> None:
-        """From time to time, remove the files of the archive that are not needed, or whose room is."""
-        if not self.archive or now_ms < self._check_at_ms:
+        if now_ms < self._check_at_ms:
             return
         self._check_at_ms = now_ms + CHECK_INTERVAL_MS
+        if self.archive:
+            self._tidy_archive(now_ms)
+        if (missed := self._first_missed()) > self._member.store.covered.index:
+            self._member.flush_soon()
+        elif missed:
+            self._member.context.runtime.call_soon(self._shorten_if_leading)
+
+    def _first_missed(self) -> LogIndex:
+        """The entry that the log must drop so that absent followers get the cheaper way. 0 if there is none."""
+        member, raft = self._member, self._member.raft
+        missed = [
+            seen.match_index + 1
+            for seen in raft.progress.values()
+            if max(1, raft.log.snapshot.index) <= seen.match_index < min(raft.commit_index, raft.log.last_index - 1)
+            if is_worth_a_flush(member, raft.log.bytes_behind(seen.match_index))
+            if member.context.clock.now_ms() - seen.last_contact_ms > member.context.settings.election_timeout_max_ms
+        ]
+        has_room = bool(missed) and self._has_room_for(raft.log.bytes_behind(min(missed) - 1))
+        return max(missed) if has_room else 0
+
+    def _shorten_if_leading(self) -> None:
+        if self._member.raft.is_leader and not self._member.is_closed:
+            self.shorten()
+
+    def _tidy_archive(self, now_ms: int) -> None:
+        """Remove the files of the archive that are not needed, or whose room is."""
         if not self._has_room_for(0):
             log.info("log_archive_dropped", group=self._member.group, reason="the disk needs its room")
             self.archive.clear()
@@ -105,7 +133,7 @@ class LogKeeper:
         member, entries = self._member, self._member.raft.log
         settings = member.context.settings
         covered = member.store.covered.index
-        upto = min(covered, entries.last_index - settings.log_memory_entries // 2)
+        upto = min(covered, max(entries.last_index - settings.log_memory_entries // 2, self._first_missed()))
         keep_bytes = settings.log_memory_mb * MIB // 2
         pulls = (self._sender.oldest_under_way(member.group), self.needed_from)
         pulled = min((index for index in pulls if index is not None), default=None)

@@ -135,7 +135,11 @@ class StoreCopy:
         sources = self._range_sources(own)
         plan = await plan_copy(self._offer, holdings, between_ranges=limit.check_time, range_sources=sources)
         limit.check_size(self._staging.missing_bytes(plan.fetched))
+        limit.check_replaced(has_only_copies=bool(self._kept_aside(own, plan)))
         return plan
+
+    def _kept_aside(self, own: Manifest, plan: CopyPlan) -> set[DataFile]:
+        return {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
 
     def _note_plan(self, plan: CopyPlan) -> None:
         total_bytes = self._installed_bytes + _size_of(plan.fetched)
@@ -170,9 +174,7 @@ class StoreCopy:
 
         No range is replaced unless all can be, so such a step requires the room of the later ones, too.
         """
-        steps = CopySteps(
-            own, plan.manifest, {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
-        )
+        steps = CopySteps(own, plan.manifest, self._kept_aside(own, plan))
         if (step := steps.without_deleted_files()) is not None:
             return step, 0
         for unknown in plan.unavailable:

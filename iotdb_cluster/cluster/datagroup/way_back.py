@@ -27,6 +27,11 @@ OFFERS_MAX = 5
 """The log serves after so many offers have failed for a passing reason."""
 
 
+def is_worth_a_flush(member: Member, entry_bytes: int) -> bool:
+    """True if a follower should rather not get entries of this size without a look at their files."""
+    return entry_bytes > SMALL_LOG_BYTES and supports(member.cluster_format, Feature.DECLINED_COPIES)
+
+
 class Way(Enum):
     UNDECIDED = "nothing is sent yet"
     COPY = "a snapshot that the follower may decline"
@@ -65,18 +70,28 @@ class WayChooser:
     def choose(self, to: Node, missed_bytes: int) -> Way:
         """The next step for a follower that the archive can bring up to date. No earlier step is under way."""
         member = self._member
-        if missed_bytes <= SMALL_LOG_BYTES or not supports(member.cluster_format, Feature.DECLINED_COPIES):
+        if not is_worth_a_flush(member, missed_bytes):
             self._returns.pop(to, None)
             return Way.LOG
         now_ms = member.context.clock.now_ms()
         current = self._current_return(to, now_ms)
         if current.way is Way.UNDECIDED:
-            is_flushed = member.store.covered.index >= current.commit_index
-            if is_flushed or now_ms - current.begun_at_ms >= FLUSH_WAIT_MS:
+            if not self._awaits_flush(current, now_ms):
                 current.way = Way.COPY
         elif current.way is Way.COPY and not self._may_offer_again(to):
             current.way = Way.LOG
         return current.way
+
+    def delays_copy(self, to: Node, unflushed_bytes: int) -> bool:
+        """True while the copy for a follower that has no other way should wait for a flush."""
+        if not is_worth_a_flush(self._member, unflushed_bytes):
+            return False
+        now_ms = self._member.context.clock.now_ms()
+        return self._awaits_flush(self._current_return(to, now_ms), now_ms)
+
+    def _awaits_flush(self, current: _Return, now_ms: int) -> bool:
+        is_flushed = self._member.store.covered.index >= current.commit_index
+        return not is_flushed and now_ms - current.begun_at_ms < FLUSH_WAIT_MS
 
     def _current_return(self, to: Node, now_ms: int) -> _Return:
         raft = self._member.raft

@@ -9,7 +9,7 @@ APPLIED_BYTES_PER_MS = 10_000
 
 
 class CopyDeclined(RequestError):
-    """The log is the cheaper way. No file was fetched."""
+    """The log is the better way. No file was fetched."""
 
 
 class CopyLimit:
@@ -30,3 +30,8 @@ class CopyLimit:
             raise CopyDeclined(
                 f"the changed files have {fetched_bytes:,} bytes, but the missed entries only {self._log_bytes:,}"
             )
+
+    def check_replaced(self, *, has_only_copies: bool) -> None:
+        """No saved byte is worth files whose points the source may lack. The entries would leave them in use."""
+        if self._log_bytes and has_only_copies:
+            raise CopyDeclined("the copy would replace files of disputed, damaged or lost times")
