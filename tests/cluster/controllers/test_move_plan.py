@@ -12,11 +12,12 @@ from iotdb_cluster.protocol.payloads.periods import WideSeries
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.formats import FORMAT_8
+from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
 from tests.cluster.controllers.move_copies import MOVE, MoveSourceNode, MoveTarget
 from tests.sim.disk import SimDisk
+from tests.storage.timeseries.conftest import DIRECTORY
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.test_copies import DAYS, DEVICES, day, files_of, replica, rewrite_all
 from tests.storage.timeseries.timeseries_model import block, read_all
@@ -317,3 +318,18 @@ def test_a_source_whose_files_vanish_during_a_comparison_refuses(move, monkeypat
     monkeypatch.setattr(OfferedHistory, "page", page)
     with pytest.raises(PathNotFound):
         move.target.copy(MoveSourceNode(move.second))
+
+
+def test_a_move_takes_the_files_of_an_earlier_node_but_none_of_its_deletions():
+    """The deletion names the whole database, so it would also hide points of the target's other buckets."""
+    move = Move()
+    move.write(DeletePlan(4, "root.sg"))
+    rewrite_all(move.first)
+    move.target.format = NEWEST_FORMAT
+    for path, data in move.second.disk.durable.items():
+        move.target.disk.write_durably(path.replace(DIRECTORY, "left-5/data/9"), data)
+    source = MoveSourceNode(move.first, buckets=frozenset(map(bucket_of, DEVICES)))
+    fetched_bytes = move.target.copy(source, fenced=True)
+    assert () == move.target.store.staging(MOVE).sealed().deletions
+    assert size_of(move.first, 0, 1) == fetched_bytes
+    assert content_hash(move.first.store) == content_hash(move.target.install())
