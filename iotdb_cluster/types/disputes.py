@@ -8,6 +8,9 @@ from iotdb_cluster.types.backlog import Span, joined
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping, overlapping_sets
 
+UNDECIDED_DIRECTORY = "damaged/undecided"
+"""It has a node's notes on disputes that may have lost a side before a person chose one."""
+
 
 @dataclass(frozen=True, slots=True)
 class Difference:
@@ -65,6 +68,11 @@ class Verdict:
         ]
         lost = [span for span, sides in _other_sides(differences) if max(sides.values()) >= majority]
         return Verdict(differences, joined([*remaining, *lost]))
+
+    @property
+    def times(self) -> tuple[Span, ...]:
+        """The times at which any peer differs."""
+        return joined(span for span, _ in _other_sides(self.differences))
 
     def minority_times(self, peer_count: int) -> tuple[Span, ...]:
         """The times at which this replica is outvoted, or equal to no other one."""

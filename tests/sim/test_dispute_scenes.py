@@ -144,6 +144,9 @@ def test_a_replica_that_has_missed_a_write_to_the_disputed_range_gets_it_and_kee
     scene.return_by_snapshot(absent)
     assert sorted(scene.points[DEVICE].items()) == read_all(scene.replica_at(absent).store, SERIES)
     assert has_files_aside(absent)
+    scene.until(lambda: absent.node.report().undecided_disputes)
+    take_side(scene.calls, scene.ids[absent])
+    scene.check_end(scene.right)
 
 
 @pytest.mark.parametrize(
@@ -201,6 +204,9 @@ def test_a_move_takes_nothing_from_the_outvoted_replica():
     scene.remove(scene.flipped)
     scene.balanced()
     assert scene.group != scene.owner(DATABASE)
+    Operator(scene).watch_until(lambda found: any(kind == "dispute_undecided" for kind, _ in found))
+    for node in scene.nodes:
+        node.disk.remove_directory("damaged/undecided")
     scene.check_end(scene.right)
 
 

@@ -117,6 +117,8 @@ def test_replicas_that_differ_are_a_fault_and_a_copy_keeps_the_points_of_both(mo
     node.start()
     scene.compare_all_replicas()
     assert any(path.startswith("damaged/") for path in node.disk.files())
+    operator.watch_until(lambda found: {"dispute_undecided"} == {kind for kind, _ in found})
+    node.disk.remove_directory("damaged/undecided")
     operator.watch_until_healthy()
 
 

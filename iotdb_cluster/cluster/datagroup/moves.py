@@ -1,6 +1,7 @@
 """The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Protocol
 
 import structlog
@@ -20,6 +21,7 @@ from iotdb_cluster.storage.partition.moves import LAST_RANK, RANK, GroupSlots, M
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import EntryId, LogIndex
 from iotdb_cluster.types.plans import PlanKind
 
@@ -140,6 +142,15 @@ class GroupMoveState:
         self._fences.setdefault(step.move, index)
         if has_content and self._member.raft.is_leader:
             self._flush()
+        self._note_undecided(step)
+
+    def _note_undecided(self, fence: GroupStep) -> None:
+        """The target may get only one side of a dispute, and then knows nothing of it."""
+        member, history = self._member, self._member.store.history
+        for database, verdict in history.disputes.verdicts.items():
+            is_moved = database in self._slots.in_slots(fence.slots)
+            if is_moved and supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
+                member.context.submit(partial(history.undecided.add, database, verdict.times, "the data was moved"))
 
     @property
     def awaits_followers(self) -> bool:

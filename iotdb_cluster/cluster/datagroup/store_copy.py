@@ -268,6 +268,18 @@ class StoreCopy:
         # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
+        self._note_undecided(own, plan.manifest)
+
+    def _note_undecided(self, own: Manifest, after: Manifest) -> None:
+        """An own offer calls a range outvoted only if a person has chosen another side for it."""
+        offer, history = self._offer, self._store.history
+        is_chosen = offer.is_own and any(each.cause is UnknownCause.OUTVOTED for each in offer.unknown)
+        if is_chosen or not supports(after.format, Feature.DISPUTE_VERDICTS):
+            return
+        for database, spans in history.disputes.by_database().items():
+            replaced = [file for file in self._disputed_files(own, after) if file.database == database]
+            times = overlapping(spans, list(periods_of(replaced, ())))
+            history.undecided.add(database, times, "a copy replaced the files of this node")
 
     async def _pull(self, plan: CopyPlan, fetched: Sequence[DataFile], space_limit: SpaceLimit) -> None:
         context = self._context

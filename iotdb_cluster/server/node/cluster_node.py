@@ -243,6 +243,7 @@ class ClusterNode:
             unavailable_ranges=self._controllers.repairs.unavailable_ranges(),
             differences=self._controllers.repairs.history.reports(),
             comparisons=self._controllers.repairs.history.comparison_reports(),
+            undecided_disputes=self._controllers.repairs.history.undecided_disputes,
             failing_processes=self.failing_processes(),
             has_gateway=self.has_gateway(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),

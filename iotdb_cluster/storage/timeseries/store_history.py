@@ -12,6 +12,7 @@ from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCach
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from, periods_of
+from iotdb_cluster.storage.timeseries.history.undecided import UndecidedNotes
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
@@ -95,6 +96,7 @@ class StoreHistory:
         self._unpin = unpin
         self.cache = ChecksumCache(place.disk, place.directory)
         self.disputes = Disputes(place.disk, place.directory)
+        self.undecided = UndecidedNotes(place.disk, place.directory)
         self.knows_generations = True
         """False if the store has lost its catalog. No data file names the generation of its database."""
         self.usable_earlier_files: dict[str, bool] = {}

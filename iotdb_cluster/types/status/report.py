@@ -522,6 +522,8 @@ class Report:
     """The data files that wait for a summary or for compaction. The newest ones always do."""
     old_senders: tuple[str, ...] = ()
     """The pipes with deletes whose last step came through this node, from a sender of release 0.7.0 or earlier."""
+    undecided_disputes: int = 0
+    """The number of the node's notes on disputes that may have lost a side before a person chose one."""
     kept_log_bytes: int = 0
     """The entries that the node keeps in archives for members that are off or far behind."""
     needed_series_bytes: int = 0

@@ -50,6 +50,7 @@ class Member:
         self.before_request = lambda request: None
         self.context = SimpleNamespace(
             me=NODES[number],
+            disk=self.bench.disk,
             clock=MonotonicClock(),
             background=BackgroundTime(MonotonicClock()),
             settings=SETTINGS,

@@ -13,6 +13,8 @@ from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
+from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -31,7 +33,6 @@ class Voter(Member):
         super().__init__(1)
         self._voters = voters
         self.context.me = Node(f"10.0.0.{number}", 9003, NodeId(number), 40010)
-        self.context.disk = self.bench.disk
         self.context.address_book = SimpleNamespace(find=lambda identifier: voters[identifier].context.me)
         self.checks = HistoryChecks(self.context, [self])
         self.set_voters(0, 1, 2)
@@ -237,3 +238,16 @@ def test_nothing_counts_as_equal_before_all_voters_were_compared(voters):
     voters[2].is_closed = True
     voters[0].compare()
     assert voters[0].reach is None
+
+
+def test_a_dispute_whose_other_side_leaves_is_noted_until_a_choice_for_its_times(voters, outvoted):
+    survivor = voters[1]
+    notes, disk = survivor.store.history.undecided, survivor.bench.disk
+    assert 0 == count_undecided(disk)
+    survivor.set_voters(1, 2)
+    assert [] == survivor.compare()
+    notes.remove("root.other", Span(100, 109))
+    notes.remove("root.sg", Span(200, 209))
+    assert 1 == count_undecided(disk)
+    notes.remove("root.sg", Span(100, 109))
+    assert 0 == count_undecided(disk)

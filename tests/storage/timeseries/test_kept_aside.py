@@ -11,6 +11,7 @@ from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.parquet import aside
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY
@@ -30,7 +31,8 @@ def dispute(*, has_links=True):
 
 
 def kept_aside(disk):
-    return {path: disk.read(path) for path in disk.files() if path.startswith("damaged/")}
+    paths = [path for path in disk.files() if not path.startswith(UNDECIDED_DIRECTORY)]
+    return {path: disk.read(path) for path in paths if path.startswith("damaged/")}
 
 
 def test_files_on_which_replicas_disagree_are_kept_aside():
@@ -56,6 +58,7 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
     absence.miss(day(missed_day, value=2))
     copy(Source(absence.leader.store, absence.leader.disk), follower.store, follower.disk)
     assert [value, 2] == [follower.store.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
+    assert (missed_day == 3) == follower.disk.exists(UNDECIDED_DIRECTORY)
 
 
 def test_a_replica_does_not_keep_a_side_that_is_damaged():

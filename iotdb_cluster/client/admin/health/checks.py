@@ -82,6 +82,7 @@ CHECKS = (
     Check("clock_jumped", Severity.WARNING, clock_checks.jumped),
     Check("clock_behind", Severity.WARNING, clock_checks.behind),
     Check("time_zone_rules_differ", Severity.WARNING, time_zone_checks.rules_outdated),
+    Check("dispute_undecided", Severity.WARNING, replica_checks.dispute_undecided),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("replacement_unconfirmed", Severity.WARNING, node_checks.replacement_unconfirmed),
     Check("node_cloned", Severity.WARNING, address_checks.cloned),

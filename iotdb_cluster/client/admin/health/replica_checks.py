@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_group, timestamp_text
+from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, timestamp_text
 from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import DifferenceReport, Report
@@ -22,6 +23,18 @@ def replicas_differ(survey: Survey) -> Iterator[Finding]:
             f"has replicas with different points of {database or 'a database'}, somewhere between {first} and {last}. "
             f"{_sides(survey, reported)} A query may give a wrong result until you choose a side. {_remedy(survey)}",
         )
+
+
+def dispute_undecided(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.undecided_disputes:
+            yield about_node(
+                report.node,
+                "had a replica that differed from another one. A copy or a change of nodes may have replaced one side "
+                "before anybody chose, so wrong points may be left. Run 'iotdb-cluster resolve'. If it shows nothing, "
+                f"read the notes in {UNDECIDED_DIRECTORY} in the node's data directory, check the points that they "
+                "name, and delete the notes.",
+            )
 
 
 def _sides(survey: Survey, reported: Sequence[tuple[Report, DifferenceReport]]) -> str:

@@ -105,6 +105,9 @@ class ComparisonRounds:
             log.error("replica_outvoted", group=self._member.group, database=database, times=times)
         if new := _new_in(verdict.minority_times(len(peers)), before.minority_times(len(peers))):
             self._keep_aside(database, new)
+        departed = Verdict({peer: each for peer, each in before.differences.items() if peer not in peers})
+        if ended := _new_in(departed.times, verdict.times):
+            self._member.store.history.undecided.add(database, ended, "the node of the other side left the group")
         self._disputes.record(database, verdict, is_durable=True)
 
     def _keep_aside(self, database: str, spans: Sequence[Span]) -> None:

@@ -63,6 +63,8 @@ class DisputeRequests:
         if member is None or member.store.awaited is not None:
             raise NoReplica(f"its replica of the data group {request.group} is not open")
         if request.action is Action.COMPARE:
+            # Only a command that carries out a choice asks for this, and it asks each replica.
+            member.store.history.undecided.remove(request.database, Span(request.first, request.last))
             await _compare_soon(member, request, deadline)
             return self._listing()
         if request.action is Action.TAKE:

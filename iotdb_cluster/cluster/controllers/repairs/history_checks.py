@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
+from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
@@ -63,6 +64,8 @@ class HistoryChecks:
         self._groups = groups
         self._replicas: dict[DataGroupMember, _Replica] = {}
         self._round_at_ms = 0
+        self.undecided_disputes = 0
+        """As of the last step, so that a report need not wait for the disk."""
 
     def reports(self) -> tuple[DifferenceReport, ...]:
         """For any thread."""
@@ -82,6 +85,7 @@ class HistoryChecks:
     async def step(self, is_stopping: Callable[[], bool]) -> None:
         clock = self._context.clock
         self._note_replicas()
+        self.undecided_disputes = count_undecided(self._context.disk)
         if clock.now_ms() >= self._round_at_ms:
             self._round_at_ms = clock.now_ms() + ROUND_MS
             self._begin_round()

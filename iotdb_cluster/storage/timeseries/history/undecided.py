@@ -1,0 +1,72 @@
+"""Notes on disputes that may have lost a side without a person (docs/internals/storage.md, "Outvoted replicas").
+
+The replicas may be equal afterwards, so no comparison tells of it any more. A note is a text file outside the store,
+because it must outlast its replica. Only people read its content. `status` warns while a node has any.
+"""
+
+import re
+import zlib
+from collections.abc import Iterable
+from threading import Lock
+
+import structlog
+
+from iotdb_cluster.errors import StorageFailure
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
+from iotdb_cluster.types.periods import overlapping
+
+log = structlog.get_logger()
+
+_NAME = re.compile(r"(?P<key>[0-9a-f]{8})_(?P<first>-?[0-9]+)_(?P<last>-?[0-9]+)\.txt")
+
+
+class UndecidedNotes:
+    """The notes of the store in `directory`. For any thread but the runtime's."""
+
+    def __init__(self, disk: Disk, directory: str) -> None:
+        self._disk = disk
+        self._directory = directory
+        self._lock = Lock()
+
+    def add(self, database: str, spans: Iterable[Span], event: str) -> None:
+        """`event` is a clause that says what has happened."""
+        for span in spans:
+            name = f"{self._key_of(database)}_{span.first}_{span.last}.txt"
+            text = (
+                f"Replicas had different points of {database} between the timestamps {span.first} and {span.last}.\n"
+                f"Before anybody chose a side, {event}.\n"
+                f"Files of the other side may be in damaged/{self._directory} on any node that had a replica.\n"
+                "Check the points of these times (docs/recovery.md), and then delete this file.\n"
+            )
+            with self._lock:
+                self._disk.write_durably(f"{UNDECIDED_DIRECTORY}/{name}", text.encode())
+
+    def remove(self, database: str, chosen: Span) -> None:
+        """A person has chosen a side for these times."""
+        with self._lock:
+            for note in _notes_on(self._disk):
+                span = Span(int(note["first"]), int(note["last"]))
+                if note["key"] == self._key_of(database) and overlapping([span], [chosen]):
+                    self._disk.remove(f"{UNDECIDED_DIRECTORY}/{note.string}")
+
+    def _key_of(self, database: str) -> str:
+        """The name of a database may be too long for that of a file."""
+        text = f"{self._directory} {database}"
+        return f"{zlib.crc32(text.encode()):08x}"
+
+
+def count_undecided(disk: Disk) -> int:
+    """The number of notes on a node."""
+    return len(_notes_on(disk))
+
+
+def _notes_on(disk: Disk) -> list[re.Match[str]]:
+    try:
+        names = disk.list_directory(UNDECIDED_DIRECTORY)
+    except StorageFailure as failure:
+        # People work in this directory. Wrong rights there must not stop the node.
+        log.warning("dispute_notes_unreadable", reason=str(failure))
+        return []
+    return list(filter(None, map(_NAME.fullmatch, names)))
