@@ -180,7 +180,8 @@ class Query(QueryStatement):
 
 @dataclass(frozen=True, slots=True)
 class ExplainQuery(QueryStatement):
-    """EXPLAIN SELECT, or EXPLAIN CHANGES SELECT, whose query has INTO."""
+    """EXPLAIN [VERBOSE] SELECT, or EXPLAIN CHANGES SELECT, whose query has INTO."""
 
     query: Query
     counts_changes: bool = False
+    is_verbose: bool = False

@@ -145,7 +145,7 @@ SOURCES = {
 
 
 def explained_sources(scene, statement, node):
-    (text,) = scene.attempt(f"EXPLAIN {statement}", node).columns[-1].values
+    (text,) = scene.attempt(f"EXPLAIN VERBOSE {statement}", node).columns[-1].values
     return text.decode()
 
 

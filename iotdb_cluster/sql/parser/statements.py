@@ -198,6 +198,7 @@ _OF_2020 = _table({
     "UNLINK": _without_effect("pattern", "FROM", "label"),
 })  # fmt: skip
 _ALL = _OF_2020 + _table({
+    "EXPLAIN VERBOSE SELECT": lambda reader: ExplainQuery(select.query(reader), is_verbose=True),
     "EXPLAIN CHANGES SELECT": _explain_changes,
     "EXPLAIN CHANGES": _explain_effects,
     "CREATE STORAGE GROUP": schema.create_database,

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
@@ -244,15 +245,14 @@ def test_explain_shows_the_amount_of_data(node, session, database):
     do(session, f"flush {database}")
     fill(session, f"{database}.d", 10, first=100)
     result = ask(session, f"explain select s, t from {database}.d")
-    amounts = ["series", "files", "rows in files", "rows in memory"]
-    assert ["group", "read at", *amounts, "aggregates from"] == result.columns
+    assert ["group", "read at", "series", "files", "rows in files", "rows in memory"] == result.columns
     place = "{}:{}".format(*node.data_address)
-    assert [[str(node.node.identifier), place, 2, 1, 200, 10, None]] == result.values
-    assert [[2, 0, 0, 10, None]] == [
+    assert [[str(node.node.identifier), place, 2, 1, 200, 10]] == result.values
+    assert [[2, 0, 0, 10]] == [
         row[2:] for row in ask(session, f"explain select s, t from {database}.d where time > 99").values
     ]
     nothing = ask(session, f"explain select s from {database}.d where time < 0")
-    assert [[str(node.node.identifier), place, 1, 0, 0, 0, None]] == nothing.values
+    assert [[str(node.node.identifier), place, 1, 0, 0, 0]] == nothing.values
 
 
 def test_explain_needs_existing_series(session, database):
@@ -267,11 +267,12 @@ def test_explain_asks_the_members_of_groups_elsewhere(trio, new_name):
             fill(session, f"{group}.d", 10)
         statement = f"explain select s from {', '.join(f'{group}.d' for group in groups)} where time > 2"
         rows = ask(session, statement).values
-        of_means = ask(session, statement.replace("select s", "select avg(s)")).values
+    with Session([trio[0].client_address], dialect="current") as current:
+        of_means = list(current.query(statement.replace("select s", "verbose select avg(s)")))
     here = "{}:{}".format(*trio[0].data_address)
     assert 6 == sum(row[2] for row in rows)
     assert any(row[1] != here for row in rows), "one of three groups has no copy on one of three nodes with two copies"
-    assert [[0, 0, 7 * row[2], None] for row in rows] == [row[3:] for row in rows]
+    assert [[0, 0, 7 * row[2]] for row in rows] == [row[3:] for row in rows]
     assert {"summaries, if that node has some: avg"} == {row[-1] for row in of_means if row[1] != here}
 
 

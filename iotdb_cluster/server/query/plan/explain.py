@@ -33,9 +33,11 @@ COLUMNS = (
     ("files", DataType.INT32),
     ("rows in files", DataType.INT64),
     ("rows in memory", DataType.INT64),
-    ("aggregates from", DataType.TEXT),
 )
 """`read at` is the data address of the member that is read."""
+
+VERBOSE_COLUMNS = (*COLUMNS, ("aggregates from", DataType.TEXT))
+"""A plain EXPLAIN keeps its columns, because programs may unpack its rows."""
 
 _MOST_GRIDS = 16
 """Months, and days in a time zone, are computed in runs of equal windows. Later runs repeat the first ones."""
@@ -44,7 +46,7 @@ _Origin = tuple[GroupId, str, AggregateSource]
 """The name of a function, and its source in a data group."""
 
 
-async def explain(bound: BoundQuery, sources: Sources) -> Answer:
+async def explain(bound: BoundQuery, sources: Sources, *, is_verbose: bool) -> Answer:
     """What a query would read: a row for each data group, sorted by header."""
     calendar = AggregatePlanner(bound, sources).calendar
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
@@ -57,9 +59,13 @@ async def explain(bound: BoundQuery, sources: Sources) -> Answer:
         bounds = time_bounds(PointFilters(all_of(times, bound.scopes[0].pushed[0])).of(0))
         for run in chain.from_iterable(bound.runs):
             reads.setdefault(run.group, set()).update((path, *bounds) for path in run.paths)
+    groups = sorted(reads)
+    rows = await gather([_row(group, sorted(reads[group]), sources) for group in groups])
+    if not is_verbose:
+        return table_answer(COLUMNS, rows)
     origins = set(_origins(bound, sources, calendar))
-    rows = [_row(group, sorted(reads[group]), origins, sources) for group in sorted(reads)]
-    return table_answer(COLUMNS, await gather(rows))
+    texts = [_origins_text(group, origins, is_local=sources.is_local(group)) for group in groups]
+    return table_answer(VERBOSE_COLUMNS, [(*row, text) for row, text in zip(rows, texts, strict=True)])
 
 
 def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> Iterator[_Origin]:
@@ -98,12 +104,11 @@ def _origins_text(group: GroupId, origins: Collection[_Origin], *, is_local: boo
     return "; ".join(parts) or None
 
 
-async def _row(group: GroupId, reads: Sequence[Read], origins: Collection[_Origin], sources: Sources) -> Sequence[Cell]:
+async def _row(group: GroupId, reads: Sequence[Read], sources: Sources) -> Sequence[Cell]:
     node, member = sources.node, sources.members.find(group)
     if member is not None:
         asked, found = node.context.me, extent_of_reads(member.store, reads)
     else:
         request = ExtentRequest(group, sources.context.consistency, 0, reads)
         asked, found = await node.ask_remote_member(node.calls.extent, request, sources.context)
-    text = _origins_text(group, origins, is_local=member is not None)
-    return str(group), f"{asked.ip}:{asked.data_port}", len({path for path, _, _ in reads}), *astuple(found), text
+    return str(group), f"{asked.ip}:{asked.data_port}", len({path for path, _, _ in reads}), *astuple(found)

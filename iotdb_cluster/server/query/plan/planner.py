@@ -147,9 +147,9 @@ class QueryPlanner:
         every = sources[0] if len(sources) == 1 else without_repeats(chain.from_iterable(sources))
         return replace(bound, runs=map(permitted, in_batches(every))) if sources else bound
 
-    async def explain(self, bound: BoundQuery) -> Answer:
+    async def explain(self, bound: BoundQuery, *, is_verbose: bool) -> Answer:
         """What the query would read, and where."""
-        return await explain(bound, self._sources)
+        return await explain(bound, self._sources, is_verbose=is_verbose)
 
     def answer(self, bound: BoundQuery) -> Answer:
         """Plan the query. Points are read when a client asks for pages."""

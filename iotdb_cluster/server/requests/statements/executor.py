@@ -259,7 +259,7 @@ class Statements:
         if isinstance(statement, ExplainQuery) and statement.counts_changes:
             answer = await IntoChanges(planner, context, permissions).answer(bound)
         elif isinstance(statement, ExplainQuery):
-            answer = await planner.explain(bound)
+            answer = await planner.explain(bound, is_verbose=statement.is_verbose)
         elif query.into:
             into = SelectInto(self._node, self._writes, context)
             with audited("SelectInto", "", session.user, session.login.address, into.target_paths, statement=text):
