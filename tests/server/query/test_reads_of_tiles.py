@@ -194,3 +194,80 @@ def test_clauses_over_bands_with_late_and_deleted_points_agree_with_the_series(s
         bench.write(random.choice((late, late, DeletePlan(time + 3, f"root.sg.plc.{tag}", time))))
         if random.random() < 0.6:
             bench.flush()
+
+
+def windows_of_tag(bench, function, width, last=31):
+    """As standard SQL asks: a window with any row has a result, which is None without a value of the tag."""
+    partial = Partial(function, ("t5", DataType.INT64))
+    scan = DeviceScan(["root.sg.plc"], None, 0, last, RowChoice.ALL, aggregation=Aggregation([0], (partial,), width))
+    return {time: cells.get(partial.column) for _, time, cells in answer_of(bench.store, scan)}
+
+
+def summarized_controller(times_of_tag):
+    return controller(times_of_tag, summary_files=2, hours_per_day=86_400_000 // 4, summary_hour_points=1_000)
+
+
+@pytest.mark.parametrize("has_summaries", [False, True])
+@pytest.mark.parametrize(
+    ("function", "width", "bands"),
+    [(PartialFunction.COUNT, 4, {"t4"}), (PartialFunction.LAST, 0, {"t4"}), (PartialFunction.COUNT, 1, {"t0", "t4"})],
+)
+def test_other_bands_are_opened_only_until_each_window_has_a_row(function, width, bands, has_summaries, opened):
+    bench = summarized_controller(lambda number, times: (own_time if number > 1 else all_times)(number, times))
+    expected = windows_of_tag(bench, function, width, last=15)
+    order(bench)
+    while has_summaries and write_next_summary(bench.store):
+        pass
+    opened.clear()
+    assert expected == windows_of_tag(bench, function, width, last=15)
+    assert bands == {file.series.first_measurement for file in opened}
+
+
+@pytest.mark.parametrize("has_summaries", [False, True])
+def test_a_window_exists_as_long_as_any_band_has_a_row_in_it(has_summaries):
+    bench = summarized_controller(all_times)
+    order(bench)
+    while has_summaries and write_next_summary(bench.store):
+        pass
+    bench.write(*[DeletePlan(11, f"root.sg.plc.{tag}") for tag in TAGS[:7]], DeletePlan(7, "root.sg.plc.t7", 4))
+    counts = windows_of_tag(bench, PartialFunction.COUNT, 4, last=19)
+    assert {0: 0, 8: 0, 12: 4, 16: 4} == {time: count or 0 for time, count in counts.items()}
+    assert {0: None} == windows_of_tag(bench, PartialFunction.LAST, 0, last=11)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
+def test_groups_of_sparse_devices_keep_their_windows_without_values(seed):
+    random = Random(seed)
+    limits = {"partition_cells": 96, "tile_cells": random.choice((16, 999)), "stretch_files": random.choice((2, 99))}
+    summaries = {"summary_files": 2, "hours_per_day": 86_400_000 // 4, "summary_hour_points": random.choice((1, 99))}
+    bench = controller(lambda _, times: [random.choice(times)], least_span_partitions=1, **limits, **summaries)
+    devices = ["root.sg.plc", "root.sg.a", "root.sg.z"]
+    for device in devices[1:]:
+        bench.device(device, **dict.fromkeys(TAGS, DataType.INT64))
+        for tag in TAGS:
+            times = sorted(random.sample(range(80), 8))
+            bench.write(tablet(device, {tag: (DataType.INT64, times)}, times))
+    bench.flush()
+    assert order(bench)
+    while seed % 2 and write_next_summary(bench.store):
+        pass
+    for _ in range(4):
+        rows = {}
+        for path, points in all_points(bench).items():
+            device, _, tag = path.rpartition(".")
+            for time, value in points:
+                rows.setdefault((device, time), {})[tag, DataType.INT64] = value
+        for _ in range(12):
+            function = random.choice((PartialFunction.COUNT, PartialFunction.FIRST, PartialFunction.LAST))
+            partials = (Partial(function, (random.choice(TAGS), DataType.INT64)),)
+            aggregation = Aggregation(random.choice(([0, 1, 2], [0, 1, 1])), partials, random.choice((0, 1, 3, 4)))
+            scan = DeviceScan(devices, None, *sorted(random.sample(range(40), 2)), RowChoice.ALL)
+            scan = replace(scan, aggregation=aggregation)
+            pages = replace(LARGE_PAGES, cells=random.choice((4, 60, 10_000)))
+            check_answer(scan, rows, answer_of(bench.store, scan, pages))
+        device, time = random.choice(devices), random.randrange(32)
+        bench.write(*[DeletePlan(time + 9, f"{device}.{tag}", time) for tag in random.sample(TAGS, 6)])
+        bench.write(tablet(device, {random.choice(TAGS): (DataType.INT64, [-1])}, [time]))
+        if random.random() < 0.5:
+            bench.flush()

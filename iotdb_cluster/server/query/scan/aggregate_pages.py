@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial, reduce
+from functools import cached_property, partial, reduce
 from operator import or_
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from iotdb_cluster.server.query.scan.aggregate_source import (
     without_end_values,
 )
 from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable
+from iotdb_cluster.server.query.scan.other_bands import parts_for_empty_windows, split_bands
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
 from iotdb_cluster.server.query.scan.summaries.aggregator import SummaryAggregator
 from iotdb_cluster.server.query.scan.summaries.reader import SummaryReader
@@ -136,30 +137,79 @@ class _PageAggregator:
     def _page_of_stretch(self, limits: PageLimits, most_bins: int) -> DevicePage:
         """Aggregate the first stretch of the range. The caller asks for the later ones."""
         for stretch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
-            parts = self._parts(stretch)
+            own, others = self._split_bands(stretch)
+            parts = self._parts(own)
             if len(parts) or stretch.files:
                 break
         else:
             return empty_page(len(self._scan.devices))
-        page = self._page_of_parts(parts, limits, most_bins) if len(parts) else empty_page(len(self._scan.devices))
+        if not others.files:
+            page = self._page_of_parts(parts, limits, most_bins)
+        elif (grid := self._grid_for_all(parts, others, limits, most_bins)) is not None:
+            page = self._page_of_bands(parts, others, grid, limits)
+        else:
+            page = self._page_of_parts(self._parts(stretch), limits, most_bins)
         if page.resume is None and stretch.last < self._scan.last:
             return replace(page, resume=stretch.last + 1)
         return page
 
     def _page_of_parts(self, parts: Positions, limits: PageLimits, most_bins: int) -> DevicePage:
+        if not len(parts):
+            return empty_page(len(self._scan.devices))
         parts, extent = self._first_extent(parts, most_bins, READ_PER_PAGE_CELL * limits.cells)
-        fill = partial(self._fill, parts, extent.grid, limits)
         bins = Bins(self._group_of, int(self._group_starts.searchsorted(extent.device_count)), extent.grid.count)
         if len(bins) > min(most_bins, _EMPTY_BINS_PER_ROW * int((parts[:, END] - parts[:, BEGIN]).sum())):
             filled = FilledBins(bins)
-            fill([filled])
+            self._fill(parts, extent.grid, limits, [filled])
             bins = replace(bins, filled=filled.numbers())
+        return self._page_of([self._exact_tables(parts, bins, extent.grid, limits)], bins, extent)
+
+    def _exact_tables(self, parts: Positions, bins: Bins, grid: Grid, limits: PageLimits) -> _Tables:
+        fill = partial(self._fill, parts, grid, limits)
         tables = _tables_for(self._functions, bins)
         fill([*tables.values()])
         if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
             tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
             fill([tables[key] for key in rounded])
-        return self._page_of([tables], bins, extent)
+        return tables
+
+    # ---- beside the bands of other measurements
+
+    @cached_property
+    def _measurements(self) -> list[str]:
+        return sorted(self._pages.columns.used_measurements())
+
+    def _split_bands(self, stretch: Stretch) -> tuple[Stretch, Stretch]:
+        """The files that the functions need, and those that can only show that a window has a row."""
+        if self._functions[ROW]:
+            return stretch, stretch._replace(files=())
+        return split_bands(stretch, self._reader.devices, self._measurements)
+
+    def _grid_for_all(self, parts: Positions, others: Stretch, limits: PageLimits, most_bins: int) -> Grid | None:
+        """The windows in which some parts or other bands may have rows. None if that is too much for one page."""
+        most_windows = most_bins // len(self._group_starts)
+        cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * self._read_columns
+        if not most_windows or cells > READ_PER_PAGE_CELL * limits.cells:
+            return None
+        if not self._aggregation.width:
+            return Grid(1)
+        first = max(others.first, min(file.min_time for file in others.files))
+        last = min(others.last, max(file.max_time for file in others.files))
+        first = int(parts[:, FIRST].min(initial=first))
+        last = int(parts[:, LAST].max(initial=last))
+        grid, grid_last = self._windows_from(first, last, most_windows)
+        return grid if last <= grid_last else None
+
+    def _page_of_bands(self, parts: Positions, others: Stretch, grid: Grid, limits: PageLimits) -> DevicePage:
+        bins = Bins(self._group_of, len(self._group_starts), grid.count)
+        tables = self._exact_tables(parts, bins, grid, limits)
+        self._fill_empty_windows(others, grid, limits, tables[ROW])
+        return self._page_of([tables], bins, _Extent(len(self._scan.devices), grid))
+
+    def _fill_empty_windows(self, others: Stretch, grid: Grid, limits: PageLimits, rows: GroupTable) -> None:
+        if others.files:
+            for parts in filter(len, parts_for_empty_windows(self._reader, others, rows, grid, self._group_of)):
+                self._fill(parts, grid, limits, [rows])
 
     # ---- from the ends of the range
 
@@ -190,7 +240,9 @@ class _PageAggregator:
             self._pages.check()
             unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
             places = np.flatnonzero(reduce(or_, lacking.values()))
-            self._fill(self._parts(span, places), Grid(1), limits, unfinished)
+            own, others = self._split_bands(span)
+            self._fill(self._parts(own, places), Grid(1), limits, unfinished)
+            self._fill_empty_windows(others, Grid(1), limits, tables[ROW])
             for table in unfinished:
                 lacking[table.key][places] &= table.count[self._group_of[places]] == 0
             if not any(lacking[table.key].any() for table in unfinished):
@@ -233,8 +285,10 @@ class _PageAggregator:
         places = np.flatnonzero(self._group_of < group_count)
 
         def add_files(stretch: Stretch) -> None:
-            if len(parts := self._parts(stretch, places)):
+            own, others = self._split_bands(stretch)
+            if len(parts := self._parts(own, places)):
                 self._fill(parts, grid, limits, list(tables.values()))
+            self._fill_empty_windows(others, grid, limits, tables[ROW])
 
         counts_rows = PartialFunction.COUNT in self._functions[ROW]
         summarized = SummaryReader(self._pages, places, first, last, counts_rows=counts_rows)

@@ -1,0 +1,63 @@
+"""Keeps the bands of other measurements out of an aggregation (docs/internals/reads.md, "Bands").
+
+A group has a result for each window in which it has any row, even without a wanted value. That is all that such bands
+can add, so they are read only while a window has no row.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.scan.group_tables import GroupTable
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+
+_GROWTH = 4
+"""Each step reads so many times more bands. One is mostly enough, but only all of them can prove a gap."""
+
+
+def split_bands(stretch: Stretch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[Stretch, Stretch]:
+    """The files that may have one of some sorted measurements, and the tiles that have none."""
+    own: list[DataFile] = []
+    others: list[DataFile] = []
+    for file in stretch.files:
+        is_other = file.is_tile and not _may_have(file, devices, measurements)
+        (others if is_other else own).append(file)
+    return stretch._replace(files=own), stretch._replace(files=others)
+
+
+def parts_for_empty_windows(
+    reader: DatabaseReader, others: Stretch, rows: GroupTable, grid: Grid, group_of: Positions
+) -> Iterator[Positions]:
+    """The parts that may fill an empty bin of `rows`. The caller adds each table of them before it takes the next.
+
+    `rows` must have a place for each bin of its groups. Devices of later groups are left out.
+    """
+    windows = Groups.of(grid)
+    is_near = (windows.starts <= others.last) & (others.first <= windows.lasts)
+    files = others.files
+    count = 1
+    while files:
+        is_empty = (rows.count.reshape(-1, grid.count) == 0) & is_near
+        places = np.flatnonzero(np.isin(group_of, np.flatnonzero(is_empty.any(axis=1))))
+        devices = [reader.devices[place] for place in places.tolist()]
+        numbers = np.flatnonzero(is_empty.any(axis=0))
+        empty = Groups(windows.starts[numbers], windows.lasts[numbers])
+        files = [file for file in files if _may_have(file, devices, None) and _reaches_any(file, empty)]
+        if files:
+            first = max(others.first, empty.first)
+            last = min(others.last, empty.last)
+            yield reader.parts(first, last, files[:count], places=places)
+        files = files[count:]
+        count *= _GROWTH
+
+
+def _may_have(file: DataFile, devices: Sequence[str], measurements: Sequence[str] | None) -> bool:
+    return file.series is None or file.series.meets(devices, measurements)
+
+
+def _reaches_any(file: DataFile, windows: Groups) -> bool:
+    return bool(windows.lasts.searchsorted(file.min_time) < windows.starts.searchsorted(file.max_time, "right"))
