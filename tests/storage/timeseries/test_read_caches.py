@@ -2,11 +2,13 @@
 
 from dataclasses import fields
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_settings
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.timeseries.parquet import opened_files, reader
 from iotdb_cluster.storage.timeseries.parquet.opened_files import IDLE_MAX_COUNT, IdleFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches, ReadCache
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -63,6 +65,19 @@ def test_a_file_that_is_read_during_the_drop_is_closed_afterwards(bench, caches)
     with bench.store._access.opened.borrow(file.directory_path, lambda: None, tuple):
         bench.store.drop()
     assert not caches.idle_files._files
+
+
+def test_a_first_read_verifies_and_parses_the_footer_once(bench, caches):
+    open_and_fill(bench, caches, [1, 2])
+    (file,) = bench.store.data_files()
+    bench.store._access.indexes.forget(file.directory_path)
+    with (
+        patch.object(reader, "verify_footer", wraps=reader.verify_footer) as verify,
+        patch.object(opened_files, "OpenedFile", wraps=opened_files.OpenedFile) as opening,
+    ):
+        assert [1, 2] == times_of(bench, "d.v")
+    assert 1 == verify.call_count
+    assert [2] == [call.kwargs["metadata"].num_rows for call in opening.call_args_list]
 
 
 def test_a_large_budget_does_not_use_up_the_descriptors():

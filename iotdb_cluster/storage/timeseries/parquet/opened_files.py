@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property
 from threading import Lock
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -22,14 +22,25 @@ IDLE_MAX_COUNT = 2_048
 """Each open file takes a descriptor and a mapping, however small its footer is."""
 
 
+def _memory_bytes(metadata: pq.FileMetaData) -> int:
+    texts = sum(map(len, (metadata.metadata or {}).values()))
+    return FOOTER_FACTOR * (int(metadata.serialized_size) - texts) + TEXT_FACTOR * texts
+
+
+class _Footer(NamedTuple):
+    """A verified footer that was parsed for the index of its file. It takes no descriptor until a reader comes."""
+
+    metadata: pq.FileMetaData
+    memory_bytes: int
+
+
 class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
     """A file whose columns are read by position. Preparing them to be read by name would slow down each opening."""
 
-    def __init__(self, source: Any, dictionaries: Sequence[int] = ()) -> None:
+    def __init__(self, source: Any, dictionaries: Sequence[int] = (), metadata: pq.FileMetaData | None = None) -> None:
         """The columns at the positions `dictionaries` are read as dictionary arrays."""
-        super().__init__(source, read_dictionary=dictionaries, page_checksum_verification=True)
-        texts = sum(map(len, (self.metadata.metadata or {}).values()))
-        self.memory_bytes: int = FOOTER_FACTOR * (self.metadata.serialized_size - texts) + TEXT_FACTOR * texts
+        super().__init__(source, metadata=metadata, read_dictionary=dictionaries, page_checksum_verification=True)
+        self.memory_bytes = _memory_bytes(self.metadata)
 
     @cached_property
     def statistics_words(self) -> list[bytes]:
@@ -51,11 +62,15 @@ class IdleFiles:
     def __init__(self, limit_bytes: int) -> None:
         self._limit = limit_bytes
         self._lock = Lock()
-        self._files: OrderedDict[_Key, list[OpenedFile]] = OrderedDict()
+        self._files: OrderedDict[_Key, list[OpenedFile | _Footer]] = OrderedDict()
         """Least recently used first. A file that several threads read is opened for each."""
         self._bytes = 0
 
-    def take(self, key: _Key) -> OpenedFile | None:
+    def has(self, key: _Key) -> bool:
+        with self._lock:
+            return bool(self._files.get(key))
+
+    def take(self, key: _Key) -> OpenedFile | _Footer | None:
         with self._lock:
             idle = self._files.get(key)
             if not idle:
@@ -64,7 +79,7 @@ class IdleFiles:
             self._bytes -= file.memory_bytes
             return file
 
-    def add(self, key: _Key, file: OpenedFile) -> None:
+    def add(self, key: _Key, file: OpenedFile | _Footer) -> None:
         with self._lock:
             self._files.setdefault(key, []).append(file)
             self._files.move_to_end(key)
@@ -105,7 +120,7 @@ class OpenedFiles:
     def borrow(
         self, path: str, verify_footer: Callable[[], None], text_leaves: Callable[[], Sequence[int]]
     ) -> Iterator[OpenedFile]:
-        """An open file for this thread alone. Each opening parses the footer, so `verify_footer` comes first.
+        """An open file for this thread alone. `verify_footer` is called before its footer is parsed.
 
         The columns at the positions `text_leaves` keep their dictionaries when they are read.
         """
@@ -113,12 +128,22 @@ class OpenedFiles:
         if file is None:
             verify_footer()
             file = self._open(path, text_leaves())
+        elif isinstance(file, _Footer):
+            file = self._open(path, text_leaves(), file.metadata)
         try:
             yield file
         finally:
-            self._idle.add((self._owner, path), file)
-            if self._is_closed:
-                self.forget(path)
+            self._keep(path, file)
+
+    def keep_footer(self, path: str, metadata: pq.FileMetaData) -> None:
+        """Spare the next reader of a file the parsing of its verified footer. The caller must not use it any more."""
+        if not self._idle.has((self._owner, path)):
+            self._keep(path, _Footer(metadata, _memory_bytes(metadata)))
+
+    def _keep(self, path: str, file: OpenedFile | _Footer) -> None:
+        self._idle.add((self._owner, path), file)
+        if self._is_closed:
+            self.forget(path)
 
     @property
     def damaged_paths(self) -> frozenset[str]:
@@ -143,9 +168,9 @@ class OpenedFiles:
         self._is_closed = True
         self._idle.forget_all(self._owner)
 
-    def _open(self, path: str, text_leaves: Sequence[int]) -> OpenedFile:
+    def _open(self, path: str, text_leaves: Sequence[int], metadata: pq.FileMetaData | None = None) -> OpenedFile:
         """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
         full = f"{self.directory}/{path}"
         if path in self._health.unchecked or path in self._health.damaged:
-            return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"), text_leaves)
-        return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))), text_leaves)
+            return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"), text_leaves, metadata=metadata)
+        return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))), text_leaves, metadata=metadata)

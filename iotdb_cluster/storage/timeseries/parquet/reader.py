@@ -92,20 +92,28 @@ def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
 
 def index_in(disk: Disk, path: str, size: int) -> FileIndex:
     """The index in the footer of a file. Raise `MalformedInput` or an error of pyarrow if it is not a data file."""
+    return _index_and_footer_in(disk, path, size)[0]
 
+
+def _index_and_footer_in(disk: Disk, path: str, size: int) -> tuple[FileIndex, pq.FileMetaData]:
     def find_columns(listed: Signature, fills: Sequence[str]) -> Signature:
         # This may read pages that nobody has verified, so the file is not mapped.
         with pa.PythonFile(disk.reader(path), mode="r") as source:
             return whole_signature(OpenedFile(source), listed, fills)
 
-    return read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))), size, find_columns)
+    footer = OpenedFile(pa.BufferReader(pa.py_buffer(disk.view(path)))).metadata
+    return read_index(footer, size, find_columns), footer
 
 
 def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
+    return _load_index_and_footer(disk, directory, file)[0]
+
+
+def _load_index_and_footer(disk: Disk, directory: str, file: DataFile) -> tuple[FileIndex, pq.FileMetaData]:
     path = f"{directory}/{file.directory_path}"
     try:
-        index = index_in(disk, path, file.size)
+        index, footer = _index_and_footer_in(disk, path, file.size)
         if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
             raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
     except FileNotFoundError as error:
@@ -114,7 +122,7 @@ def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
         raise release_too_old(f"{path} is {error.message}") from error
     except (pa.ArrowException, OSError, MalformedInput) as error:  # pyarrow raises OSError for bad Thrift
         raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
-    return index
+    return index, footer
 
 
 def verified_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
@@ -157,12 +165,15 @@ class FileAccess:
         """The index of a file that the caller has pinned. Raise `FileDamaged`, and note the damage for its repair."""
         index = self.cached_index(file)
         if index is None:
+            disk, directory = self.opened.disk, self.opened.directory
             try:
-                index = verified_index(self.opened.disk, self.opened.directory, file)
+                verify_footer(disk, f"{directory}/{file.directory_path}", file)
+                index, footer = _load_index_and_footer(disk, directory, file)
             except Corruption as damage:
                 self.opened.note_damage(file.directory_path, damage)
                 raise FileDamaged(str(damage)) from damage
             self.keep_index(file, index)
+            self.opened.keep_footer(file.directory_path, footer)
         return index
 
     def cached_index(self, file: DataFile) -> FileIndex | None:
