@@ -27,7 +27,7 @@ from iotdb_cluster.types.plans import (
     WidenPlan,
     WidenStep,
 )
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle, write_rows
 from tests.storage.timeseries.conftest import DIRECTORY, Bench, run
@@ -99,6 +99,24 @@ def test_a_device_that_is_too_large_for_a_tile_is_cut_by_time():
     assert 2 == order(bench)
     assert [(0, 7), (8, 15), (16, 23), (24, 31)] == times_of_tiles(bench)
     assert before == all_points(bench)
+
+
+@pytest.mark.parametrize("start", [LEAST_TIME, -16, GREATEST_TIME - 47])
+def test_odd_names_and_extreme_times_are_found_in_their_tiles(start):
+    """These names have another order in UTF-16, without their quotes, without case, or as parts of a whole path."""
+    names = ["a", "a0", "B", "a-b", "`a.b`", "\uff5e", "\U0001f321", "温度"]
+    devices = [f"root.sg.{name}" for name in ("d", "d.e", "d0", "\uff5e", "\U0001f321")]
+    settings = replace(SETTINGS, partition_cells=160, tile_cells=64, band_columns=3, band_points=1)
+    bench = Bench(MemoryDisk(), settings)
+    for device in devices:
+        bench.device(device, **dict.fromkeys(names, DataType.INT64))
+    for first in range(start, start + 48, 4):
+        times = list(range(first, first + 4))
+        bench.write(*[tablet(device, dict.fromkeys(names, (DataType.INT64, times)), times) for device in devices])
+        bench.flush()
+    assert 2 == order(bench)
+    bench.reopen()
+    assert 40 * [[(time, time) for time in range(start, start + 48)]] == list(all_points(bench).values())
 
 
 # -- the choice
@@ -278,6 +296,24 @@ def test_a_late_point_rewrites_only_its_own_tile_at_the_next_sweep():
     bench.store.begin_sweep()
     assert 1 == order(bench)
     assert 1 == len(before - set(bench.data_paths)) == len(set(bench.data_paths) - before)
+    assert expected == all_points(bench)
+
+
+@pytest.mark.parametrize("most_bytes", [1, 1 << 30])
+def test_a_job_for_some_late_files_lifts_no_old_point_over_the_others(most_bytes):
+    """The new tiles get the greatest version of their inputs, which may be that of an unrelated point."""
+    bench = pumps(tile_cells=32, compacted_max_cells=1)
+    order(bench)
+    for value, (pump, time) in enumerate([("pump0", 17), ("pump1", 20), ("pump3", 20), ("pump1", 20), ("pump0", 30)]):
+        bench.write(DeletePlan(time + 1, f"root.sg.{pump}.v", time))
+        overwrite(bench, pump, time, -value)
+        bench.flush()
+    expected = all_points(bench)
+    bench.store.begin_sweep()
+    assert order(bench, most_bytes=most_bytes)
+    bench.flush()
+    bench.reopen()
+    assert all(file.is_tile or file.min_time >= 32 for file in bench.store.data_files())
     assert expected == all_points(bench)
 
 

@@ -1,6 +1,7 @@
 """Running queries share the memory of their process, unless the user has set a limit for each."""
 
-from contextlib import closing
+from contextlib import closing, suppress
+from unittest.mock import patch
 
 import duckdb
 import psycopg
@@ -120,3 +121,31 @@ def test_the_error_names_the_setting_that_limits_the_query(node, root, settings,
         port.server._watchdog._used_bytes = lambda: 0
         with pytest.raises(psycopg.errors.OutOfMemory, match=f"raise {name}"):
             connection.execute(MEDIAN)
+
+
+@pytest.mark.slow
+def test_no_statement_changes_the_limit(node, root):
+    statements = [
+        "SET memory_limit = '9GB'",
+        "SET GLOBAL max_memory = '9GB'",
+        "RESET memory_limit",
+        "RESET ALL",
+        "PRAGMA memory_limit = '9GB'",
+        "SELECT 1; SET memory_limit = '9GB'",
+        "EXPLAIN SET memory_limit = '9GB'",
+        "SELECT set_config('memory_limit', '9GB', false)",
+        "SELECT * FROM query('RESET memory_limit')",
+        "SET TimeZone = 'UTC''; SET memory_limit = ''9GB'",
+    ]
+    with (
+        sql_port(node, query_memory_limit_mb=64) as port,
+        port.connect() as connection,
+        patch.object(Duck, "cursor", autospec=True, side_effect=Duck.cursor) as cursor,
+    ):
+        for statement in statements:
+            with suppress(psycopg.DatabaseError):
+                connection.execute(statement)
+            assert (6,) == connection.execute("SELECT sum(i) FROM generate_series(1, 3) i").fetchone()
+            duck = cursor.call_args.args[0]
+            limit = duck.cursor("UTC").execute("SELECT current_setting('memory_limit')").fetchone()
+            assert ("64.0 MiB",) == limit, statement
