@@ -226,7 +226,7 @@ class StoppedNodes:
         """None if the replica is damaged, or if nothing says which slots it had."""
         if replica.covered == BEFORE_FIRST and not self._meta.has_first_table:
             return None
-        entries = replica.unapplied()
+        entries = replica.unapplied_beside(self._replicas[GroupId(header)][0])
         self._say(f"{replica.disk.root}: applying {len(entries)} log entries of data group {header}")
         directory = f"{place}/{store_directory(header)}"
         link_files(replica.disk, header, self._scratch, directory)

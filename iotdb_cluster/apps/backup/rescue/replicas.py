@@ -7,7 +7,7 @@ committed different entries are refused together: each may have writes that the 
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import combinations
+from itertools import combinations, takewhile
 
 from iotdb_cluster.apps.backup.rescue.directory import NodeDirectory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
@@ -19,7 +19,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.jobs.check import current_manifest
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.history import CommittedHistory, contradict, history_of_snapshot
+from iotdb_cluster.types.history import CommittedHistory, contradict, history_of_snapshot, history_up_to
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, LogIndex, NodeId
 from iotdb_cluster.types.status.report import group_name
 
@@ -51,6 +51,19 @@ class StoppedReplica:
         if self.covered.index > self.log.snapshot.index and not self.log.contains(self.covered):
             return ()  # the node stopped after it had installed a snapshot, which replaces its log
         return self.log.entries(max(self.covered.index, self.log.snapshot.index) + 1, self.log.last_index)
+
+    def unapplied_beside(self, newest: "StoppedReplica") -> Sequence[Entry]:
+        """Leave out the uncommitted entries that a later leader has replaced.
+
+        One replica serves a range for another if no entry between their indexes has changed it. That needs one log.
+        """
+        commit_index, newest_history = self.committed.commit_index, newest.committed.history
+
+        def is_common(entry: Entry) -> bool:
+            history = history_up_to(self.log.history, entry.index)
+            return entry.index <= commit_index or not contradict(history, newest_history, entry.index)
+
+        return list(takewhile(is_common, self.unapplied()))
 
 
 def replicas_in(directories: Sequence[NodeDirectory], findings: RescueFindings) -> dict[GroupId, list[StoppedReplica]]:
