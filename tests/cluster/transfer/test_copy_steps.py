@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown
+from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
@@ -225,3 +225,32 @@ def test_after_a_crash_at_any_step_each_day_is_old_or_new_and_a_mixture_is_marke
         assert (found not in (old, new)) == marks[-1]
         scene.copy()
     assert any(marks)
+
+
+def test_a_disk_that_fills_between_two_steps_collects_no_files_and_needs_no_restart():
+    scene = with_prices()
+    disk = scene.follower.disk
+    with pytest.raises(OutcomeUnknown):
+        scene.copy(reads_left=3)
+    usual_bytes = disk.capacity_bytes
+    disk.capacity_bytes = disk.used_bytes
+    for number in range(DAYS):
+        with pytest.raises(DiskNearlyFull):
+            scene.miss(price(number)).copy()
+        assert disk.used_bytes <= disk.capacity_bytes
+    disk.capacity_bytes = usual_bytes
+    scene.copy()
+    assert sum(file.size for file in files_of(scene.follower)) == disk.used_bytes
+
+
+@pytest.mark.parametrize("number", [0, DAYS - 1])
+def test_decay_that_the_source_has_not_noticed_replaces_no_intact_day(number):
+    scene = with_prices()
+    before = points_of(scene.follower, number)
+    (decayed,) = [file for file in files_of(scene.leader) if file.min_time == 100 * number]
+    scene.leader.disk.files[f"{DIRECTORY}/{decayed.directory_path}"][50] ^= 1
+    for _ in range(2):
+        with pytest.raises(RequestError):
+            scene.copy()
+        scene.restart()
+        assert before == points_of(scene.follower, number)
