@@ -118,7 +118,7 @@ def test_all_that_the_node_has_is_expired(plant):
 
 @pytest.mark.parametrize("plant", ["2800M"], indirect=True)
 def test_a_price_for_each_day_has_changed_the_whole_history(plant):
-    """Of the 605 MB that differ, 501 are one range, because files cross a border. A copy may use about 535."""
+    """Of the 605 MB that differ, 501 are one range until folds have split the files. A copy may use about 535."""
     absent = plant.cluster.nodes[2]
     plant.cluster.kill(absent)
     plant.prices = {day * DAY_MS + DAY_MS // 2: day + 0.5 for day in plant.days}

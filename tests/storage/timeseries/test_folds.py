@@ -1,12 +1,18 @@
 """A few late or deleted points do not make each flush rewrite their partition."""
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
+from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs import choice
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.periods import pair_up
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.conftest import Bench
+from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import read_all, tablet
 
 DEVICES = [f"root.sg.d{number}" for number in range(10)]
@@ -89,3 +95,20 @@ def test_files_that_cross_a_new_border_do_not_bring_an_overwritten_point_back(be
     bench.reopen()
     compact_and_fold(bench)
     assert [(1, b"corrected"), (2, b"later"), (9, b"later")] == read_all(bench.store, f"{FIRST}.s")
+
+
+def test_a_copy_between_replicas_that_flush_at_other_rows_has_no_range_above_a_partition():
+    """The first borders of a database appear after its files were written."""
+    times = range(1_613_520_000_000, 1_622_520_000_000, 3_000_000)
+    settings = StoreSettings(partition_cells=1_000, compacted_max_cells=1_000)
+    periods = []
+    for first_flush in (110, 36):
+        bench = Bench(MemoryDisk(), settings)
+        bench.device(FIRST, s=DataType.INT64)
+        for start, end in pairwise([0, *range(first_flush, len(times), 110), len(times)]):
+            bench.write(rows(FIRST, times[start:end]))
+            bench.flush()
+            compact_and_fold(bench)
+        periods.append(list(periods_of(bench.store.data_files(), ())))
+    cells = [sum(file.facts.cells for period in pair.own for file in period.files) for pair in pair_up(*periods)]
+    assert max(cells) <= settings.partition_cells

@@ -180,11 +180,19 @@ class PartitionWork:
         if is_due and fits and not any(flush.borders for flush in flushes):
             yield replace(self._choice(flushes), is_fold=True)
         for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
-            # One border does no harm, unless it prevents a merge.
-            if flush.borders > (0 if is_due else 1) or self._has_earlier_format(flush):
+            if flush.borders > (0 if is_due else self._tolerated_borders(flush)) or self._has_earlier_format(flush):
                 yield self._choice([flush])
             elif any(map(policy.wants_rewrite, flush.files)):
                 yield replace(self._choice([flush]), is_fold=True)
+
+    def _tolerated_borders(self, flush: _Flush) -> int:
+        """A file across a border joins two partitions into one range of a copy, so it is split.
+
+        But neither an upgrade nor a move may write a whole history again. Files from before format 10 have no range of
+        series, and the regions that moves bring together are several families.
+        """
+        is_earlier = any(file.series is None for file in flush.files)
+        return 1 if is_earlier or len(self._families) > 1 else 0
 
     def _has_earlier_format(self, flush: _Flush) -> bool:
         lacks_statistics = any(file.facts is not None and not file.facts.has_statistics for file in flush.files)
