@@ -43,6 +43,9 @@ JOB_WAIT_MS = 10_000
 
 JOB_POLL_MS = 20
 
+CheckFetched = Callable[[Sequence[tuple[DataFile, str]]], None]
+"""Tests the content of fetched files at their paths, and raises a `RequestError` for an invalid one."""
+
 
 @dataclass(frozen=True, slots=True)
 class StagedCopy:
@@ -77,8 +80,10 @@ class StoreCopy:
         granted_bytes: Callable[[], int] = lambda: 0,
         *,
         helpers: Sequence[Helper] = (),
+        check_fetched: CheckFetched | None = None,
     ) -> None:
         self._helpers = helpers
+        self._check_fetched = check_fetched
         self._context = context
         self._group = group
         self._store = store
@@ -115,8 +120,11 @@ class StoreCopy:
                 else:
                     self._note_plan(plan)
                 files = _new_files(plan, own.manifest)
-                await self._fetch(plan, files, own.manifest)
+                space_limit = await self._fetch(plan, files, own.manifest)
                 in_staging = files
+                if self._check_fetched is not None:
+                    self._check_fetched([(file, self._staging.path_of(file)) for file in files])
+                self._keep_replaced(own.manifest, plan, space_limit)
                 yield StagedCopy(plan.manifest, {file.directory_path: self._staging.path_of(file) for file in files})
                 self._installed_bytes += _size_of(plan.fetched)
             except RequestError as error:
@@ -251,8 +259,8 @@ class StoreCopy:
     def _note_compared(self, period: Period) -> None:
         self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
 
-    async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> None:
-        """Make the files durable and verified that the store lacks."""
+    async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> SpaceLimit:
+        """Make the files durable and verified that the store lacks. Return the limit for further writes."""
         fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
         space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=_frees_space(plan, own))
@@ -264,8 +272,11 @@ class StoreCopy:
         for file in in_staging:
             if file in self._earlier and not self._context.disk.exists(self._staging.path_of(file)):
                 self._earlier.link(file, self._staging.path_of(file))
+        return space_limit
+
+    def _keep_replaced(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
+        """This comes last, because a peer may name a dispute while the files are pulled."""
         self._keep_last_copies(own, plan, space_limit)
-        # This comes last, because a peer may name a dispute while the files are pulled.
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
         self._note_undecided(own, plan.manifest)

@@ -7,7 +7,7 @@ from functools import partial
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOffers
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
-from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy
+from iotdb_cluster.cluster.datagroup.store_copy import CheckFetched, StagedCopy
 from iotdb_cluster.cluster.transfer.copy_plan import plan_copy, staged_name
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, SpaceLimit, pull_file
 from iotdb_cluster.cluster.transfer.staging import StagingArea
@@ -17,9 +17,6 @@ from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import SnapshotReport
-
-CheckInputs = Callable[[Sequence[tuple[DataFile, str]]], None]
-"""Tests the content of fetched files at their paths, and raises a `RequestError` for an invalid one."""
 
 
 class FileRebuilds:
@@ -36,7 +33,7 @@ class FileRebuilds:
         self._report = report
         self._progress = SnapshotReport(0)
 
-    async def staged(self, check_inputs: CheckInputs) -> StagedCopy:
+    async def staged(self, check_inputs: CheckFetched) -> StagedCopy:
         """The own offer with the new files. The damaged ones are kept aside."""
         history = self._member.store.history
         place = history.place_at(self._staging.directory, self._member.cluster_format)

@@ -42,7 +42,7 @@ from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.snapshots import other_members
-from iotdb_cluster.cluster.datagroup.store_copy import StagedCopy, StoreCopy
+from iotdb_cluster.cluster.datagroup.store_copy import CheckFetched, StagedCopy, StoreCopy
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import SpaceLimit
@@ -418,9 +418,7 @@ class RepairController:
                 raise
             await self._install(member, result)
         else:
-            async with self._copy(group, store, offers.own, [at_hand(offers.helper)]).staged() as result:
-                fetched = [file for file in result.manifest.files if file.directory_path in result.staged]
-                check([(file, result.staged[file.directory_path]) for file in fetched])
+            async with self._copy(group, store, offers.own, [at_hand(offers.helper)], check).staged() as result:
                 if takes_invalid:
                     self._keep_replaced(store, result)
                 await self._install(member, result)
@@ -449,9 +447,25 @@ class RepairController:
         for path in sorted({file.directory_path for file in store.data_files()}.difference(copy.manifest.paths)):
             keep_aside(disk, f"{store.history.directory}/{path}", space_limit.check)
 
-    def _copy(self, group: GroupId, store: GroupStore, offer: RemoteHistory, helpers: Sequence[Helper]) -> StoreCopy:
+    def _copy(
+        self,
+        group: GroupId,
+        store: GroupStore,
+        offer: RemoteHistory,
+        helpers: Sequence[Helper],
+        check: CheckFetched | None = None,
+    ) -> StoreCopy:
         report = partial(self._maker.hooks.receiver.note_copy, group)
-        return StoreCopy(self._context, group, store, offer, f"{PULLED_DIRECTORY}/{group}", report, helpers=helpers)
+        return StoreCopy(
+            self._context,
+            group,
+            store,
+            offer,
+            f"{PULLED_DIRECTORY}/{group}",
+            report,
+            helpers=helpers,
+            check_fetched=check,
+        )
 
     async def _offer_of(
         self, source: Node, group: GroupId, at_least: LogIndex, timeout_ms: int | None = None
