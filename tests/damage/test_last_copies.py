@@ -173,14 +173,18 @@ def test_each_loss_keeps_a_generation_that_has_its_rows(server):
     server.run("backup", "nightly")
     server.node.stop()
     flip(data_files(server.node)[-1], 0.99)
-    assert "lost: 2 rows" in command("backup", "nightly", "--from-dir", server.node.directory).out
+    assert "lost: 2 rows" in command("backup", "empty", "--from-dir", server.node.directory).out
+    # This destination has the file intact already.
+    assert 0 == command("backup", "nightly", "--from-dir", server.node.directory).status
     assert 0 == command("check", server.node.directory, "--set-aside").status
     server.node.start()
     write(server, "(7, 7.5)")
     server.run("backup", "nightly", "--keep", 1)
     lose_newest_file(server.node)
     server.run("backup", "nightly", "--keep", 1)
-    assert [1, 3, 4] == generations()
+    assert [2, 3, 4] == generations()
+    server.run("restore", "nightly", "--at", 2, "--merge", "--overwrite")
+    assert POINTS == points_of(server)
 
 
 def test_publish_saves_the_days_of_the_loss_before_it_replaces_them(server):
