@@ -20,7 +20,13 @@ SERIES = "root.weather.station.temperature"
 
 
 def data_files(node):
-    return sorted(node.directory.glob("data/*/root.weather/*.parquet"))
+    """Those that the manifest names. Any other one belongs to an unfinished job, and a start removes it."""
+    return [
+        path
+        for manifest in node.directory.glob("data/*/manifest")
+        for path in sorted(manifest.parent.glob("root.weather/*.parquet"))
+        if path.name.encode() in manifest.read_bytes()
+    ]
 
 
 def write_until_flushed(cluster, node):
