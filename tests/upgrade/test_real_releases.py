@@ -12,7 +12,7 @@ import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.backup.conftest import Server
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
@@ -27,6 +27,7 @@ from tests.upgrade.plant import SPREAD, WHOLE, change_plant, create_plant, plant
 from tests.upgrade.releases import (
     PROJECT,
     RELEASE_0_3_0,
+    RELEASE_0_8_0,
     Machine,
     Release,
     free_ports,
@@ -125,6 +126,7 @@ def assert_nothing_is_lost(machine, writers):
         (6, "0.5.0", None),
         (7, "0.6.0", None),
         (8, "0.7.0", None),
+        (9, "0.8.0", RELEASE_0_8_0),
     ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
@@ -185,7 +187,7 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
-@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8])
+@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9])
 def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, number):
     """The centre and the sender keep the earlier release. The first node also goes back to it once."""
     old = Release.unpacked(number, tmp_path)
@@ -249,7 +251,7 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("number", "version"), [(4, "0.3.2"), (8, "0.7.0")])
+@pytest.mark.parametrize(("number", "version"), [(4, "0.3.2"), (8, "0.7.0"), (9, "0.8.0")])
 def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path, number, version):
     """Both releases offer and pull moves, hand groups over, drop databases and refuse requests for moved slots."""
     old = Release.unpacked(number, tmp_path)
@@ -305,9 +307,10 @@ def damage_two_groups(machine, report):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("receiver", ["earlier", "present"])
-def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_path, receiver):
+@pytest.mark.parametrize("number", [FORMAT_8, FORMAT_9])
+def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_path, number, receiver):
     """The third node is the only one of its release, so each of its sources has the other one."""
-    old = Release.unpacked(FORMAT_8, tmp_path)
+    old = Release.unpacked(number, tmp_path)
     own, other = (old, THIS) if receiver == "earlier" else (THIS, old)
     first, second, third = machines
     for machine in machines:
@@ -341,7 +344,7 @@ def test_a_node_gets_snapshots_and_repairs_from_the_other_release(machines, tmp_
         for writer in writers:
             writer.stop()
     wait_until_settled(machines)
-    assert (FORMAT_8, False) == upgrade_of(first)[:2]
+    assert (number, False) == upgrade_of(first)[:2]
     for machine in machines:
         assert points == plant_in_replicas_of(machine)
         for writer in writers:
