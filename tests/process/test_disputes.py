@@ -1,8 +1,12 @@
-"""A real node stores a wrong value. An operator follows the advice, and every replica ends with the chosen points."""
+"""A real node stores a wrong value. An operator follows the advice, and every replica ends with the chosen points.
+
+The disks are 80 % full. Mounting them needs root.
+"""
 
 import os
 import re
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 from threading import Event
@@ -10,9 +14,11 @@ from threading import Event
 import pytest
 
 from iotdb_cluster import Session
+from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.admin.status import ask_cluster
 from tests.certificates import as_settings, issued
+from tests.process import small_disks
 from tests.process.clusters import has_settled, log_of, report_of, running
 from tests.process.conftest import PROJECT, wait_for
 
@@ -93,20 +99,27 @@ class Plant:
 
 
 @pytest.fixture
-def plant_of(cluster_of, run_command, monkeypatch, tmp_path):
+def plant_of(run_command, monkeypatch, tmp_path):
     switch = tmp_path / "faulty"
     switch.write_text("")
     monkeypatch.setenv("FAULTY_MEMORY_FILE", str(switch))
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(Path(__file__).with_name("faulty_memory")), str(PROJECT)]))
-    plants = []
+    # A fifth of the disk must exceed the default reserve. The image is sparse.
+    monkeypatch.setitem(small_disks.MAKE_COMMANDS, "ext4", ("12G", "mkfs.ext4 -q -m 0 -b 4096 -N 20000"))
 
     def start(nodes, tls=None, **settings):
-        plants.append(Plant(cluster_of(nodes, **settings), run_command, switch, **(tls or {})))
-        return plants[-1]
+        cluster = LocalCluster.open(tmp_path / "cluster", node_count=nodes, settings=settings)
+        stack.enter_context(small_disks.running_on_small_disks(cluster))
+        for node in cluster.nodes:
+            small_disks.fill_to_80_percent(node.directory)
+        plant = Plant(cluster, run_command, switch, **(tls or {}))
+        stack.callback(plant.session.close)
+        return plant
 
-    yield start
-    for plant in plants:
-        plant.session.close()
+    with ExitStack() as stack:
+        yield start
+    for image in tmp_path.glob("*.img"):
+        image.unlink()
 
 
 def test_an_outvoted_leader_overwrites_no_replica(plant_of, tmp_path):
