@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import numpy as np
+
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.survey import Survey
@@ -123,7 +125,10 @@ class Cluster(MovingScene):
         if result is None:
             return []
         columns = ("Time", *result.columns) if result.has_time else result.columns
-        return [dict(zip(columns, row, strict=True)) for row in result]
+        rows = [dict(zip(columns, row, strict=True)) for row in result]
+        # The client gives a FLOAT as its shortest decimal, but the model has its exact value.
+        floats = [name for name, kind in zip(result.columns, result.types, strict=True) if kind.name == "FLOAT"]
+        return [row | {name: float(np.float32(row[name])) for name in floats if row[name]} for row in rows]
 
     # -- waiting
 
