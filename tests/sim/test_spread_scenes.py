@@ -212,8 +212,11 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
         assert len(targets) <= 1.3 * len(devices) / nodes
         # An old group that has given a little too much may get an empty bucket for it.
         assert sum(target != new for _, target in found) <= 1
-    gone, found = moved_by(lambda: scene.remove(scene.nodes[1]))
-    assert {gone} == {source for source, _ in found}
+    before = scene.bucket_owners()
+    gone, _ = moved_by(lambda: scene.remove(scene.nodes[1]))
+    after = scene.bucket_owners()
+    # A group whose files are larger for the same points may give empty buckets away, but no device.
+    assert {gone} == {before[bucket] for bucket in map(bucket_of, devices) if before[bucket] != after[bucket]}
     assert count == sum(len(scene.sql(f"SELECT bulk FROM {device}")) for device in devices)
 
 
