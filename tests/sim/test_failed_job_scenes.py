@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.moves import copies
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.errors import DiskNearlyFull, JobFailed, RequestError
-from iotdb_cluster.storage.partition.moves import MoveStep
+from iotdb_cluster.storage.slots.moves import MoveStep
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from tests.sim.cluster.moving_scene import MovingScene

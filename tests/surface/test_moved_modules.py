@@ -31,6 +31,9 @@ def test_an_old_path_is_the_present_module(old, new):
         ("services.v2020.client", "ClientService"),
         ("wire.idl", "thrift_directory"),
         ("node.config", "load"),
+        ("partition.slots", "slot_of"),
+        ("storage.partition.slots", "slot_of"),
+        ("storage.partition.table", "PartitionTable"),
     ],
 )
 def test_a_name_below_a_moved_package_exists_only_once(old, name):

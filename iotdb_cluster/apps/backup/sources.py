@@ -21,7 +21,7 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests import old_drop
-from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Node

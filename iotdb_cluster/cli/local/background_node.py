@@ -38,7 +38,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
-from iotdb_cluster.storage.partition.zones import IDENTIFIERS
+from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.types.identity import Node, NodeId, address_text

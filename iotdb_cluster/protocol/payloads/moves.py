@@ -12,7 +12,8 @@ from typing import TypeVar
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, pairs, read_all, text
 from iotdb_cluster.protocol.payloads.roster import MAX_SLOTS
-from iotdb_cluster.storage.partition.moves import (
+from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, SlotMap
+from iotdb_cluster.storage.slots.moves import (
     Adoption,
     Decision,
     GroupSlots,
@@ -22,7 +23,6 @@ from iotdb_cluster.storage.partition.moves import (
     MoveStep,
     SlotState,
 )
-from iotdb_cluster.storage.partition.slots import SLOT_COUNT, SlotMap
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Slot
 from iotdb_cluster.types.plans import PlanKind

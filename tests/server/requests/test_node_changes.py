@@ -19,8 +19,8 @@ from iotdb_cluster.server.requests.node_changes import (
     NodeChanges,
 )
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -11,12 +11,12 @@ from iotdb_cluster.errors import DiskNearlyFull, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.removal_room import check_room
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.partition.placement import Placement
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.storage.slots.placement import Placement
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.types.helpers.sizes import MIB
-from tests.storage.partition.rosters import node
+from tests.storage.slots.rosters import node
 
 RESERVE_MB = 8
 ALIVE = SimpleNamespace(node=node(4))

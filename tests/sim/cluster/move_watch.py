@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.datagroup.installs import digest_of
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
-from iotdb_cluster.storage.partition.moves import (
+from iotdb_cluster.storage.slots.moves import (
     DROPPED_AFTER,
     SERVING_AFTER,
     Adoption,

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from iotdb_cluster.cluster.datagroup import log_keeping
 from iotdb_cluster.storage.columns import sparse
-from iotdb_cluster.storage.partition import rebalancing
+from iotdb_cluster.storage.slots import rebalancing
 from iotdb_cluster.storage.timeseries.jobs import folds
 from iotdb_cluster.storage.timeseries.ordering import spans
 from iotdb_cluster.storage.timeseries.settings import StoreSettings

@@ -12,9 +12,9 @@ from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.slots import HASH_SEED
-from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.storage.slots.hashing import HASH_SEED
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.storage.timeseries.jobs.check import data_files_in
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.types.entries import EntryKind

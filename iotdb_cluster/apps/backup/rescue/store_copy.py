@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore

@@ -2,7 +2,7 @@
 
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
-from iotdb_cluster.storage.partition.ring import identifiers_from
+from iotdb_cluster.storage.slots.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.status.report import group_name
 

@@ -6,7 +6,7 @@ core refuses if another change came first.
 
 from collections.abc import Callable
 
-from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 

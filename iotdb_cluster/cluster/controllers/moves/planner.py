@@ -18,14 +18,14 @@ from iotdb_cluster.protocol.payloads.moves import (
     intend_payload,
     progress_payload,
 )
-from iotdb_cluster.storage.partition.moves import (
+from iotdb_cluster.storage.slots.moves import (
     MoveBook,
     MoveRecord,
 )
-from iotdb_cluster.storage.partition.placement import Placement
-from iotdb_cluster.storage.partition.rebalancing import missing_transfers, next_moves
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.table import PartitionTable, SlotTransfer
+from iotdb_cluster.storage.slots.placement import Placement
+from iotdb_cluster.storage.slots.rebalancing import missing_transfers, next_moves
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId

@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.storage.partition.placement import Sizes
+from iotdb_cluster.storage.slots.placement import Sizes
 
 _CHANGE_DIVISOR = 10
 """A size is reported only when it has changed by a tenth. So a growing database needs few entries."""

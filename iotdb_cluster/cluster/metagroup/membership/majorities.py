@@ -6,8 +6,8 @@ The leader of the meta group asks this before it logs REMOVE_NODE or REPLICAS.
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, read_replicas, remove_node_payload
-from iotdb_cluster.storage.partition.moves import MoveBook
-from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.slots.moves import MoveBook
+from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, NodeId
 

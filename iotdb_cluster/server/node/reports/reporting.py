@@ -30,11 +30,11 @@ from iotdb_cluster.server.node.reports.job_reports import job_reports
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.partition.moves import Decision, MoveRecord
-from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES
-from iotdb_cluster.storage.partition.rebalancing import slots_to_move
-from iotdb_cluster.storage.partition.roster import Roster
-from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.slots.hashing import slot_of
+from iotdb_cluster.storage.slots.moves import Decision, MoveRecord
+from iotdb_cluster.storage.slots.placement import WEIGHED_BYTES
+from iotdb_cluster.storage.slots.rebalancing import slots_to_move
+from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.dates.recorded_zones import digests_in_use

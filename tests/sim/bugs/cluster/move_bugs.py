@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots
 from iotdb_cluster.protocol.payloads.plans import target_of
-from iotdb_cluster.storage.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
+from iotdb_cluster.storage.slots.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from iotdb_cluster.cluster.datagroup import held_slots, moves
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
-from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.slots.hashing import slot_of
 from iotdb_cluster.storage.timeseries import store, store_moves
 from iotdb_cluster.storage.timeseries.jobs.move_content import of_buckets
 from iotdb_cluster.storage.timeseries.store import GroupStore

@@ -5,10 +5,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 
-from iotdb_cluster.storage.partition.moves import MoveBook
-from iotdb_cluster.storage.partition.regrouping import NO_LINKERS, DiskBudget, Linkers, even_choices
-from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
-from iotdb_cluster.storage.partition.table import PartitionTable, balanced
+from iotdb_cluster.storage.slots.hashing import SLOT_COUNT, slot_of
+from iotdb_cluster.storage.slots.moves import MoveBook
+from iotdb_cluster.storage.slots.regrouping import NO_LINKERS, DiskBudget, Linkers, even_choices
+from iotdb_cluster.storage.slots.table import PartitionTable, balanced
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS, BucketSplit
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import ROOT

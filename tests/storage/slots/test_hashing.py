@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.storage.partition.slots import database_hash, slot_of
+from iotdb_cluster.storage.slots.hashing import database_hash, slot_of
 
 VECTORS = json.loads((Path(__file__).parents[2] / "golden" / "slots.json").read_text())["vectors"]
 

@@ -5,8 +5,8 @@ from itertools import permutations, product
 
 import pytest
 
-from iotdb_cluster.storage.partition.ring import identifiers_from
-from iotdb_cluster.storage.partition.zones import (
+from iotdb_cluster.storage.slots.ring import identifiers_from
+from iotdb_cluster.storage.slots.zones import (
     IDENTIFIERS,
     Place,
     best_range,
