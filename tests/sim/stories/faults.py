@@ -12,6 +12,7 @@ from tests.sim.stories.backups import Calls
 from tests.sim.stories.model import database_of, hour_of, time_of
 from tests.sim.stories.questions import Points, compare
 from tests.sim.stories.step import Step, needed
+from tests.sim.stories.values import is_finite
 
 _ROOM_STEPS = (0, 2_000, 4_000, 8_000, 16_000, 32_000)
 """The bytes by which a full disk grows, one after the other. A data file has two thousand or more."""
@@ -84,12 +85,27 @@ class TurnOffAndFill(background.TurnOff):
 
     victim: int | None = None
     """This node loses its power once a replica is incomplete."""
+    misses_corrections: bool = False
+    """If true, it misses a change in each hour of the history, and returns at once. Its copy then has many steps."""
 
     @classmethod
     def draw(cls, dice):
-        return cls(dice.node(), dice.choice((None, dice.node())))
+        return cls(dice.node(), dice.choice((None, dice.node())), dice.chance(0.7))
 
     def play(self, run):
+        if not self.misses_corrections:
+            self._turn_off(run)
+            return
+        needed(run.cluster.replica_count >= 3)
+        points = needed(_point_of_each_hour(run.model))
+        run.cluster.heal()
+        _overwrite(run, points, _other_than)
+        background.Flush().play(run)
+        self._turn_off(run)
+        _overwrite(run, points, repr)
+        run.cluster.heal()
+
+    def _turn_off(self, run):
         super().play(run)
         (absent,) = [node for node in run.cluster.staying if not node.is_alive]
         run.cluster.before_healing.append(partial(self._come_back, run, absent))
@@ -160,6 +176,23 @@ class WrongValue(_ReplicaFault):
         cluster.may_replicas_differ = False
         run.meetings.note("WrongValue", database_of(self.series), [hour_of(time)])
         Points(self.series).play(run)
+
+
+def _point_of_each_hour(model):
+    """Pairs of a series and a time. A continuous query would notice a write, so its database is left out."""
+    points = {
+        (database_of(series.path), hour_of(time)): (series, time)
+        for series in model.series.values()
+        for time, value in series.points.items()
+        if is_finite(value) and database_of(series.path) not in model.counts
+    }
+    return list(points.values())
+
+
+def _overwrite(run, points, literal_of):
+    for series, time in points:
+        literal = literal_of(series.points[time])
+        run.cluster.execute(f"INSERT INTO {series.device}(time, {series.measurement}) VALUES ({time}, {literal})")
 
 
 def _is_outvoted(node):
