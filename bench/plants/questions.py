@@ -124,11 +124,14 @@ class Questions:
         return [Statement(sql, [self._days, _Windows(*self._levels, self._days).means()])]
 
     def increase_by_month(self) -> Question:
+        """It covers the last 13 months of the calendar, which a year touches. The first step begins before them."""
         name = self._names[COUNTER]
-        times, readings = self._points(COUNTER)
+        months = self._months[-13:]
+        begin_ms = max(self._begin_ms, int(months[0]) - DAY_MS)
+        times, readings = self._plant.points(self._plant.asked_device, COUNTER, begin_ms, END_MS)
         steps = np.diff(readings, prepend=readings[0])
-        rises = _Windows(times, np.where(steps < 0, readings, steps), self._months).reduced(np.add)
-        sql = f"SELECT increase({name}) FROM {self._device} GROUP BY ([{self._months[0]}, {END_MS}), 1mo)"
+        rises = _Windows(times, np.where(steps < 0, readings, steps), months).reduced(np.add)
+        sql = f"SELECT increase({name}) FROM {self._device} GROUP BY ([{months[0]}, {END_MS}), 1mo)"
         before = f"lagInFrame({name}, 1, {name}) OVER (ORDER BY time ROWS 1 PRECEDING)"
         peer = (
             f"SELECT toStartOfMonth(toDateTime(intDiv(time, 1000))) AS month, sum(if(step < 0, {name}, step)) "

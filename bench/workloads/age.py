@@ -14,13 +14,14 @@ from bench.plants import operations
 from bench.plants.history import built, create_series, wait_until_settled
 from bench.plants.layouts import by_series
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, A, B, C, D, Plant
+from bench.plants.questions import Questions
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.formats import FORMAT_9
+from iotdb_cluster.types.formats import FORMAT_9, FORMAT_10
 
 YOUNG_DAYS = 36
 YEAR_DAYS = 365
@@ -160,7 +161,17 @@ def _measure(figures: _Figures, plant: Plant, days: int) -> None:
         count = operations.count_of_all(plant, days)
         figures.add("count(*), first run", "CPU ms", count.cpu_ms_unless_refused(cluster))
         figures.add("count(*), rise of the peak memory", "MB", cluster.peak_mb() - memory_mb)
+    if cluster.history_format >= FORMAT_10:  # Without tiles, a year takes minutes.
+        figures.add("`increase` of up to 13 months, first run", "CPU ms", _increase_ms(cluster, plant, days))
     figures.add("flush of a row with its planning", "CPU ms", operations.flush_ms(cluster, plant))
+
+
+def _increase_ms(cluster: Cluster, plant: Plant, days: int) -> float:
+    """No summary answers this question."""
+    (statement,) = Questions(plant, days).increase_by_month()
+    answer, took_ms = cluster.timed(statement.sql)
+    statement.check(answer)
+    return took_ms
 
 
 def _file_count(cluster: Cluster) -> int:
