@@ -28,15 +28,18 @@ class SpanKind(Enum):
     """These series were deleted themselves. Their results stay, and so do their points at the centre of a pipe."""
 
 
-class Span(NamedTuple):
-    """Changes from `first` to `last`, both included. `deleted` has a kind and a pattern, or is empty for writes."""
+class MarkedSpan(NamedTuple):
+    """A span that is marked as changed, lost or disputed. Lists of these are stored and sent, so `joined` bounds them.
+
+    After a delete, `deleted` has a kind and a pattern. Otherwise it is empty.
+    """
 
     first: int
     last: int
     deleted: str = ""
 
     @classmethod
-    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> "Span":
+    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> "MarkedSpan":
         return cls(first, last, kind.value + pattern)
 
     @property
@@ -50,14 +53,14 @@ class Span(NamedTuple):
             return Pattern.parse(self.deleted)
         return Pattern.of_statement(self.deleted[1:])
 
-    def blurred(self) -> "Span":
+    def blurred(self) -> "MarkedSpan":
         """An exact delete as one of `SOME_DELETES`, which every release reads, and which may be joined with others."""
         return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
 
 
 _KINDS_BY_SIGN = {"": SpanKind.WRITE, "=": SpanKind.EXACT_DELETE, "-": SpanKind.DROPPED_SERIES}
 
-ALL_TIMES = Span(LEAST_TIME, GREATEST_TIME)
+ALL_TIMES = MarkedSpan(LEAST_TIME, GREATEST_TIME)
 
 
 class Backlog(NamedTuple):
@@ -67,20 +70,22 @@ class Backlog(NamedTuple):
     """
 
     round: int = 0
-    taken: tuple[Span, ...] = ()
-    waiting: tuple[Span, ...] = ()
+    taken: tuple[MarkedSpan, ...] = ()
+    waiting: tuple[MarkedSpan, ...] = ()
 
-    def with_changes(self, spans: Iterable[Span]) -> "Backlog":
+    def with_changes(self, spans: Iterable[MarkedSpan]) -> "Backlog":
         return self._replace(waiting=joined([*self.waiting, *spans]))
 
-    def with_taken(self, spans: Iterable[Span]) -> "Backlog":
+    def with_taken(self, spans: Iterable[MarkedSpan]) -> "Backlog":
         """More work, which the worker itself has found."""
         return self._replace(taken=joined([*self.taken, *spans]))
 
     def blurred(self) -> "Backlog":
-        return Backlog(self.round, joined(map(Span.blurred, self.taken)), joined(map(Span.blurred, self.waiting)))
+        return Backlog(
+            self.round, joined(map(MarkedSpan.blurred, self.taken)), joined(map(MarkedSpan.blurred, self.waiting))
+        )
 
-    def without(self, done: Iterable[Span]) -> "Backlog":
+    def without(self, done: Iterable[MarkedSpan]) -> "Backlog":
         """For a worker that takes its times in any order."""
         return self._replace(taken=joined(subtracted(self.taken, done)))
 
@@ -92,13 +97,13 @@ class Backlog(NamedTuple):
         return Backlog(self.round + 1, tuple(left), self.waiting)
 
 
-def within(spans: Iterable[Span], times: Span) -> list[Span]:
+def within(spans: Iterable[MarkedSpan], times: MarkedSpan) -> list[MarkedSpan]:
     """The parts of some spans that lie in these times."""
     parts = [span._replace(first=max(span.first, times.first), last=min(span.last, times.last)) for span in spans]
     return [part for part in parts if part.first <= part.last]
 
 
-def subtracted(spans: Iterable[Span], done: Iterable[Span]) -> list[Span]:
+def subtracted(spans: Iterable[MarkedSpan], done: Iterable[MarkedSpan]) -> list[MarkedSpan]:
     """What is left of some spans. A span of a DELETE is ended only by one with the same pattern."""
     left = list(spans)
     for first, last, deleted in done:
@@ -115,7 +120,7 @@ def subtracted(spans: Iterable[Span], done: Iterable[Span]) -> list[Span]:
     return left
 
 
-def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
+def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
     """A bounded number of spans that cover these. They are sorted, and those of writes come first.
 
     An exact delete is never widened. If there are too many, some of them are blurred.
@@ -135,9 +140,9 @@ def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
     return tuple(without_overlaps([*others, *exact[:NAMED_SPANS_MAX], *dropped]))
 
 
-def without_overlaps(spans: Iterable[Span]) -> list[Span]:
+def without_overlaps(spans: Iterable[MarkedSpan]) -> list[MarkedSpan]:
     """The same times, sorted. Only spans of one pattern that touch each other are joined."""
-    found: list[Span] = []
+    found: list[MarkedSpan] = []
     for span in sorted(spans, key=lambda span: (span.deleted, span.first)):
         if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:
             found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
@@ -146,14 +151,14 @@ def without_overlaps(spans: Iterable[Span]) -> list[Span]:
     return found
 
 
-def _hull_of_dropped(spans: Sequence[Span]) -> Span:
+def _hull_of_dropped(spans: Sequence[MarkedSpan]) -> MarkedSpan:
     above = path_above(span.pattern.wide for span in spans)
     first = min(span.first for span in spans)
     last = max(span.last for span in spans)
-    return Span.of(SpanKind.DROPPED_SERIES, above + BELOW, first, last)
+    return MarkedSpan.of(SpanKind.DROPPED_SERIES, above + BELOW, first, last)
 
 
-def _with_neighbours_joined(found: list[Span]) -> list[Span]:
+def _with_neighbours_joined(found: list[MarkedSpan]) -> list[MarkedSpan]:
     distances = [_distance(one, other) for one, other in pairwise(found)]
     while len(found) > SPANS_MAX:
         at = distances.index(min(distances))
@@ -164,12 +169,12 @@ def _with_neighbours_joined(found: list[Span]) -> list[Span]:
     return found
 
 
-def _distance(one: Span, other: Span) -> tuple[bool, bool, int]:
+def _distance(one: MarkedSpan, other: MarkedSpan) -> tuple[bool, bool, int]:
     """A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results."""
     return bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)
 
 
-def _hull(one: Span, other: Span) -> Span:
+def _hull(one: MarkedSpan, other: MarkedSpan) -> MarkedSpan:
     pairs = zip(nodes_of(one.deleted), nodes_of(other.deleted), strict=False)
     deleted = ".".join(a if a == b else WILDCARD for a, b in pairs)
-    return Span(min(one.first, other.first), max(one.last, other.last), deleted)
+    return MarkedSpan(min(one.first, other.first), max(one.last, other.last), deleted)

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping, overlapping_sets
+from iotdb_cluster.types.periods import Checksum, SpanLike, overlapping, overlapping_sets
 
 UNDECIDED_DIRECTORY = "damaged/undecided"
 """It has a node's notes on disputes that may have lost a side before a person chose one."""
@@ -32,17 +32,17 @@ class Comparison:
     """The result for one database and one peer. `skipped` are the time ranges that could not be compared."""
 
     differences: Sequence[Difference]
-    skipped: Sequence[Span]
+    skipped: Sequence[MarkedSpan]
 
     @property
     def unconfirmed_from(self) -> int | None:
         """All points before this time are equal. None if all points are."""
         return min((each.first for each in self._unconfirmed()), default=None)
 
-    def shows_equal(self, spans: Sequence[Span]) -> bool:
+    def shows_equal(self, spans: Sequence[MarkedSpan]) -> bool:
         return not overlapping(spans, self._unconfirmed())
 
-    def _unconfirmed(self) -> list[TimeRange]:
+    def _unconfirmed(self) -> list[SpanLike]:
         return [*self.differences, *self.skipped]
 
 
@@ -52,7 +52,7 @@ class Verdict:
 
     differences: Mapping[NodeId, Sequence[Difference]] = field(default_factory=dict)
     """For each peer that differs, in the order of time."""
-    outvoted: tuple[Span, ...] = ()
+    outvoted: tuple[MarkedSpan, ...] = ()
     """The replica is no source for these times."""
 
     def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> "Verdict":
@@ -70,11 +70,11 @@ class Verdict:
         return Verdict(differences, joined([*remaining, *lost]))
 
     @property
-    def times(self) -> tuple[Span, ...]:
+    def times(self) -> tuple[MarkedSpan, ...]:
         """The times at which any peer differs."""
         return joined(span for span, _ in _other_sides(self.differences))
 
-    def minority_times(self, peer_count: int) -> tuple[Span, ...]:
+    def minority_times(self, peer_count: int) -> tuple[MarkedSpan, ...]:
         """The times at which this replica is outvoted, or equal to no other one."""
         alone = [span for span, sides in _other_sides(self.differences) if sides.total() >= peer_count]
         return joined([*self.outvoted, *alone])
@@ -89,7 +89,7 @@ class Verdict:
         }
 
 
-def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[Span, Counter[Checksum]]]:
+def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[MarkedSpan, Counter[Checksum]]]:
     """Each time range that differs, and how many peers are on each other side.
 
     Peers that differ from this replica by the same points are equal to each other.
@@ -100,4 +100,4 @@ def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator
         excesses: dict[NodeId, Checksum] = {}
         for difference, peer in members:
             excesses[peer] = excesses.get(peer, Checksum()) + difference.excess
-        yield Span(first, last), Counter(excesses.values())
+        yield MarkedSpan(first, last), Counter(excesses.values())

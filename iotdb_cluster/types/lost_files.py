@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, MarkedSpan
 
 
 class FileLoss(NamedTuple):
@@ -10,7 +10,7 @@ class FileLoss(NamedTuple):
 
     id: bytes
     """The digest of the first file."""
-    spans: tuple[Span, ...]
+    spans: tuple[MarkedSpan, ...]
     """They cover the times of all lost rows."""
 
 

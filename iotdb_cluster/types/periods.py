@@ -49,8 +49,8 @@ class PeriodSummary:
     """A digest of its files and of the deletions that affect them, or empty. Only the source of a move tells it."""
 
 
-class TimeRange(Protocol):
-    """Both times are included."""
+class SpanLike(Protocol):
+    """Anything with a first and a last time, both included, such as a period."""
 
     @property
     def first(self) -> int: ...
@@ -60,8 +60,8 @@ class TimeRange(Protocol):
 
 
 T = TypeVar("T")
-Own = TypeVar("Own", bound=TimeRange)
-Other = TypeVar("Other", bound=TimeRange)
+Own = TypeVar("Own", bound=SpanLike)
+Other = TypeVar("Other", bound=SpanLike)
 
 
 def overlapping_sets(
@@ -101,7 +101,7 @@ def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Ot
 
     No job writes a file across the border of a partition, so a range hardly ever exceeds the longer partition.
     """
-    both: list[TimeRange] = [*own, *other]
+    both: list[SpanLike] = [*own, *other]
     ascending = sorted(range(len(both)), key=lambda at: both[at].first)
     for first, last, places in overlapping_sets(ascending, lambda at: (both[at].first, both[at].last)):
         ours = tuple(own[at] for at in places if at < len(own))
@@ -109,6 +109,6 @@ def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Ot
         yield Pair(first, last, ours, theirs)
 
 
-def overlapping(ranges: Sequence[Own], others: Sequence[TimeRange]) -> list[Own]:
+def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
     """The ranges that overlap one of `others`. They must have no common time among themselves."""
     return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]

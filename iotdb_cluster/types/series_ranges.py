@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from iotdb_cluster.types.backlog import Span, joined, subtracted, within
+from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted, within
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, SeriesKey
 
 RANGES_MAX = 1_024
@@ -26,27 +26,27 @@ class SeriesRanges:
     So the set may cover too much, but never too little.
     """
 
-    spans: Mapping[SeriesKey, tuple[Span, ...]] = field(default_factory=dict)
+    spans: Mapping[SeriesKey, tuple[MarkedSpan, ...]] = field(default_factory=dict)
     """A key names a series, a `WHOLE_DEVICE`, or `ALL_SERIES`."""
 
     def __len__(self) -> int:
         return sum(map(len, self.spans.values()))
 
-    def of(self, key: SeriesKey) -> list[Span]:
+    def of(self, key: SeriesKey) -> list[MarkedSpan]:
         """The time ranges of one series."""
         return [span for wider in _WIDER_KEYS for span in self.spans.get(wider(key), ())]
 
-    def overlaps(self, times: Span) -> bool:
+    def overlaps(self, times: MarkedSpan) -> bool:
         return any(within(spans, times) for spans in self.spans.values())
 
-    def with_ranges(self, ranges: Iterable[tuple[SeriesKey, Span]]) -> "SeriesRanges":
-        added: dict[SeriesKey, list[Span]] = {}
+    def with_ranges(self, ranges: Iterable[tuple[SeriesKey, MarkedSpan]]) -> "SeriesRanges":
+        added: dict[SeriesKey, list[MarkedSpan]] = {}
         for key, span in ranges:
             if not any(known.first <= span.first and span.last <= known.last for known in self.of(key)):
                 added.setdefault(key, list(self.spans.get(key, ()))).append(span)
         return _bounded({**self.spans, **{key: joined(spans) for key, spans in added.items()}})
 
-    def without_times(self, times: Collection[Span]) -> "SeriesRanges":
+    def without_times(self, times: Collection[MarkedSpan]) -> "SeriesRanges":
         left = {key: joined(subtracted(spans, times)) for key, spans in self.spans.items()}
         return _bounded({key: spans for key, spans in left.items() if spans})
 
@@ -54,18 +54,18 @@ class SeriesRanges:
         return SeriesRanges({key: spans for key, spans in self.spans.items() if key not in keys})
 
 
-def _bounded(spans: Mapping[SeriesKey, tuple[Span, ...]]) -> SeriesRanges:
+def _bounded(spans: Mapping[SeriesKey, tuple[MarkedSpan, ...]]) -> SeriesRanges:
     ranges = SeriesRanges(spans)
     for wider in _WIDER_KEYS:
         path_bytes = sum(len((device + name).encode()) for device, name in ranges.spans)
         if len(ranges) <= RANGES_MAX and path_bytes <= _PATHS_MAX_BYTES:
             break
-        grouped: dict[SeriesKey, list[Span]] = {}
+        grouped: dict[SeriesKey, list[MarkedSpan]] = {}
         for key, of_key in ranges.spans.items():
             grouped.setdefault(wider(key), []).extend(of_key)
         ranges = SeriesRanges({key: (_hull(group),) for key, group in grouped.items()})
     return ranges
 
 
-def _hull(spans: Collection[Span]) -> Span:
-    return Span(min(span.first for span in spans), max(span.last for span in spans))
+def _hull(spans: Collection[MarkedSpan]) -> MarkedSpan:
+    return MarkedSpan(min(span.first for span in spans), max(span.last for span in spans))

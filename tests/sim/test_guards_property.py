@@ -12,7 +12,7 @@ from iotdb_cluster.apps.pipe.copier import Copier
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.errors import StatusCode, TooManySeries
 from iotdb_cluster.server.requests.continuous.refused_results import RefusedResults
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.patterns import Pattern
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.lost_files import lose_files, report_refill
@@ -174,7 +174,7 @@ class Story:
         self.edge.run_ms(20_000)
         before = self.edge.content()
         first = self.any_time()
-        if lost := lose_files(self.edge, RAW, Span(first, first + 60_000)):
+        if lost := lose_files(self.edge, RAW, MarkedSpan(first, first + 60_000)):
             self.present -= {key for key in before if lost.first <= key[1] <= lost.last} - self.edge.content().keys()
             self.lost_spans.append(lost)
             self.backups.append((lost, {key for key in self.counted if lost.first <= key[1] <= lost.last}))
@@ -188,7 +188,7 @@ class Story:
             # Like the command, it reports only the times that the present TTL has let it write.
             first = max(lost.first, self.edge.now - self.ttl_ms + 1) if self.ttl_ms else lost.first
             if first <= lost.last:
-                report_refill(self.edge, RAW, Span(first, lost.last))
+                report_refill(self.edge, RAW, MarkedSpan(first, lost.last))
 
     def send(self):
         self.sites.once(deletes=True)

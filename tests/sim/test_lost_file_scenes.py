@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from tests.sim.cluster.lost_files import lose_files, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
 
@@ -26,7 +26,7 @@ class LossScene(QueryScene):
         self.sql(query)
         self.come_to_rest()
         self.results_before = self.results()
-        self.lost = lose_files(self, "root.raw", Span(self.lost_times[0], self.lost_times[-1]))
+        self.lost = lose_files(self, "root.raw", MarkedSpan(self.lost_times[0], self.lost_times[-1]))
         assert (self.lost_times[0], self.lost_times[-1], "") == self.lost
 
     def results(self):

@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
@@ -126,7 +126,7 @@ def test_a_copy_that_would_replace_a_side_of_a_dispute_is_declined(scene):
     scene.sql(f"INSERT INTO {DEVICE}(time, price) VALUES (-1, 1)")
     scene.sql("FLUSH")
     scene.settle()
-    scene.member(scene.absent, scene.group).store.history.disputes.add("root.plant", [Span(-1, -1)])
+    scene.member(scene.absent, scene.group).store.history.disputes.add("root.plant", [MarkedSpan(-1, -1)])
     scene.miss_new_rows()
     assert {"entries"} == scene.ways_back()
 

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.reader import read_all
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 
 
 def test_the_step():
@@ -20,7 +20,9 @@ def test_the_step():
     notes = bytes.fromhex("0000000000000008 00000000 00000000 00000001 0000000000000003 0000000000000004 00000000")
     data = head + notes + bytes.fromhex("0000000000000007")
     step = read_all(read_continuous_query_step, "step", data)
-    assert ContinuousQueryAdvanced("q", 5, 2, 9, True, "e", RunNotes(8, gaps=(Span(3, 4),)), deferred_from=7) == step
+    assert (
+        ContinuousQueryAdvanced("q", 5, 2, 9, True, "e", RunNotes(8, gaps=(MarkedSpan(3, 4),)), deferred_from=7) == step
+    )
     assert data == step.encode()
 
 

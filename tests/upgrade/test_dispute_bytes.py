@@ -21,7 +21,7 @@ from iotdb_cluster.protocol.payloads.disputes import (
 from iotdb_cluster.protocol.payloads.periods import DisputedRange, OfferHead, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import Difference, Verdict
 from iotdb_cluster.types.periods import Checksum
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
@@ -67,9 +67,9 @@ def test_a_message_keeps_its_bytes(message):
 
 def test_a_verdict_keeps_its_bytes():
     disk = MemoryDisk()
-    verdict = Verdict({9: (Difference(-1, 2, Checksum(3, (1 << 64) - 1), Checksum(4, 5)),)}, (Span(-1, 2),))
+    verdict = Verdict({9: (Difference(-1, 2, Checksum(3, (1 << 64) - 1), Checksum(4, 5)),)}, (MarkedSpan(-1, 2),))
     disputes = Disputes(disk, "data/7")
-    disputes.add("root.sg", [Span(-1, 2)])
+    disputes.add("root.sg", [MarkedSpan(-1, 2)])
     disputes.record("root.sg", verdict, is_durable=True)
     body = (
         b'{"root.sg": [[-1, 2]], "verdicts": {"root.sg": '

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
-from iotdb_cluster.types.backlog import Span, SpanKind
+from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
@@ -98,8 +98,8 @@ def test_a_catalog_keeps_the_patterns_of_its_deletions():
     manifest = load_manifest(disk, directory_of(disk))
     (piped,) = [database for database in manifest.databases if database.path == "root.piped"]
     spans = {
-        Span.of(SpanKind.EXACT_DELETE, "root.piped.d.v", 303, 303),
-        Span.of(SpanKind.DROPPED_SERIES, "root.piped.*.dropped"),
+        MarkedSpan.of(SpanKind.EXACT_DELETE, "root.piped.d.v", 303, 303),
+        MarkedSpan.of(SpanKind.DROPPED_SERIES, "root.piped.*.dropped"),
     }
     assert spans <= {*piped.changes.backlog.taken, *piped.changes.backlog.waiting}
     assert () != manifest.recent_deletions

@@ -23,7 +23,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, text
-from iotdb_cluster.types.backlog import Span, SpanKind
+from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
 from tests.apps.pipe.samples import OPTIONS
@@ -60,13 +60,13 @@ def test_named_deletes():
     ):
         assert (plan, bytes.fromhex(data)) == (decode_plan(bytes.fromhex(data)), encode_plan(plan))
     assert [SpanKind.WRITE, SpanKind.SOME_DELETES, SpanKind.EXACT_DELETE, SpanKind.DROPPED_SERIES] == [
-        Span(1, 2, deleted).kind for deleted in ("", "root.a", "=root.a", "-root.a")
+        MarkedSpan(1, 2, deleted).kind for deleted in ("", "root.a", "=root.a", "-root.a")
     ]
 
     span = "0a0001 0000000000000001 0a0002 0000000000000002 0b0003 00000002 3d70 00"
     state = replace(MetaState(), pipes=Pipes((Pipe(OPTIONS._replace(name="p"), "sender", 0),)))
     state = with_section(state, "named deletes", f"00000001 0b0001 00000001 70 0f0002 0c 00000001 {span} 00")
-    assert (Span(1, 2, "=p"),) == state.pipes.named("p").deletes
+    assert (MarkedSpan(1, 2, "=p"),) == state.pipes.named("p").deletes
 
 
 def test_incomplete_ranges():

@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.schema import DataType
@@ -106,10 +106,10 @@ def test_a_saved_checksum_is_read_again():
 
 def test_disputes_keep_their_bytes():
     disk = MemoryDisk()
-    Disputes(disk, "data/7").add("root.sg", [Span(-1, 2)])
+    Disputes(disk, "data/7").add("root.sg", [MarkedSpan(-1, 2)])
     body = b'{"root.sg": [[-1, 2]]}'
     assert zlib.crc32(body).to_bytes(4, "little") + body == disk.read("data/7/disputes")
-    assert {"root.sg": (Span(-1, 2),)} == Disputes(disk, "data/7").by_database()
+    assert {"root.sg": (MarkedSpan(-1, 2),)} == Disputes(disk, "data/7").by_database()
 
 
 def test_recent_deletions_are_stored_from_format_9_on():

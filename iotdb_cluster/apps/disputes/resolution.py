@@ -11,7 +11,7 @@ from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas, disputes_in
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import Action, DisputeListing, DisputeRequest, ListedReplica
-from iotdb_cluster.types.periods import TimeRange, overlapping
+from iotdb_cluster.types.periods import SpanLike, overlapping
 
 POLL_S = 1.0
 
@@ -75,7 +75,7 @@ class Resolution:
             self._replaced.append(node)
         return False
 
-    def _concerns(self, database: str, times: TimeRange) -> bool:
+    def _concerns(self, database: str, times: SpanLike) -> bool:
         return database == self._dispute.database and bool(overlapping([times], [self._dispute]))
 
     def _check_unchanged(self, listings: Mapping[int, DisputeListing]) -> None:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from iotdb_cluster.apps.pipe.pieces import Piece
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.types.backlog import Span, subtracted
+from iotdb_cluster.types.backlog import MarkedSpan, subtracted
 
 
 class Work(Enum):
@@ -21,7 +21,7 @@ class Work(Enum):
 
 class Task(NamedTuple):
     work: Work
-    spans: Sequence[Span]
+    spans: Sequence[MarkedSpan]
     """In the order of their urgency."""
     is_fresh: bool = False
 
@@ -30,11 +30,11 @@ class Task(NamedTuple):
 class Outcome:
     """What has become of some spans."""
 
-    done: list[Span]
+    done: list[MarkedSpan]
     """Whole spans, and at the end perhaps the first part of one."""
     points: int = 0
     """How many the edge has at these times."""
-    without_surplus: list[Span] = field(default_factory=list)
+    without_surplus: list[MarkedSpan] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
     too_old: list[Loss] = field(default_factory=list)
     """What the centre's time to live has refused."""
@@ -48,9 +48,9 @@ class Outcome:
 class Finished:
     """The content of the sender's next step."""
 
-    sent: list[Span] = field(default_factory=list)
-    checked: list[Span] = field(default_factory=list)
-    without_surplus: list[Span] = field(default_factory=list)
+    sent: list[MarkedSpan] = field(default_factory=list)
+    checked: list[MarkedSpan] = field(default_factory=list)
+    without_surplus: list[MarkedSpan] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
     withdrawn: list[Loss] = field(default_factory=list)
 
@@ -64,7 +64,7 @@ class Finished:
             done.extend(outcome.done)
 
 
-def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) -> Task | None:
+def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[MarkedSpan], near: int) -> Task | None:
     """The `fresh` times come first, so that the centre is current while a backlog drains. Then the oldest follow.
 
     Times that are `near` each other become one span, because each span costs a count on both sides.
@@ -81,8 +81,8 @@ def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) 
     return None
 
 
-def _together(spans: Iterable[Span], near: int) -> list[Span]:
-    merged: list[Span] = []
+def _together(spans: Iterable[MarkedSpan], near: int) -> list[MarkedSpan]:
+    merged: list[MarkedSpan] = []
     for span in sorted(span for span in spans if not span.deleted):
         if merged and span.first - merged[-1].last <= near:
             merged[-1] = merged[-1]._replace(last=max(merged[-1].last, span.last))

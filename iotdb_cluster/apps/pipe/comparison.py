@@ -17,7 +17,7 @@ from iotdb_cluster.apps.pipe.pieces import Piece, Selection
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.storage.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.backlog import Span, subtracted
+from iotdb_cluster.types.backlog import MarkedSpan, subtracted
 from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -50,14 +50,14 @@ class Difference(NamedTuple):
         return cls(kind, digest.device, digest.name, digest.first, digest.last, digest.points)
 
     @property
-    def span(self) -> Span:
-        return Span(self.first, self.last)
+    def span(self) -> MarkedSpan:
+        return MarkedSpan(self.first, self.last)
 
     @property
     def key(self) -> SeriesKey:
         return self.device, self.name
 
-    def outside(self, times: Iterable[Span]) -> list["Difference"]:
+    def outside(self, times: Iterable[MarkedSpan]) -> list["Difference"]:
         """The parts at other times. Each keeps `points`, which is then an upper bound."""
         return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
 

@@ -7,7 +7,7 @@ from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import has_other_labels, labels_of, series_text, with_labels
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.protocol.payloads.pipes import schema_digest
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.series_ranges import SeriesRanges
@@ -29,20 +29,20 @@ class Conflicts:
 
     # -- values --------------------------------------------------------------------------------------------------------
 
-    def need_exact_comparison(self, times: Span) -> bool:
+    def need_exact_comparison(self, times: MarkedSpan) -> bool:
         """False if all the edge's rows of these times may be sent without a look at the centre's values."""
         if self.saved is not None or self.protects_all:
             return True
         protection = self._lease.protection
         return bool(within(protection.uncompared, times)) or protection.values.overlaps(times)
 
-    def protected_within(self, key: SeriesKey, times: Span) -> Sequence[Span]:
+    def protected_within(self, key: SeriesKey, times: MarkedSpan) -> Sequence[MarkedSpan]:
         if self.protects_all:
             return [times]
         protection = self._lease.protection
         return joined(within([*protection.uncompared, *protection.values.of(key)], times))
 
-    def after_comparison(self, compared: Sequence[Span], kept: SeriesRanges) -> None:
+    def after_comparison(self, compared: Sequence[MarkedSpan], kept: SeriesRanges) -> None:
         """An exact comparison of all series has left these ranges of the centre as they were."""
         protection = self._lease.protection
         values = protection.values.without_times(compared) if self._renews else protection.values

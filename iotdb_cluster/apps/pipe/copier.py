@@ -25,7 +25,7 @@ from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, joined, subtracted, within
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, series_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
@@ -62,7 +62,7 @@ class Copier:
         self.fencing_token = b""
         self.counts = Counts()
 
-    def copy_changes(self, spans: Sequence[Span]) -> Outcome:
+    def copy_changes(self, spans: Sequence[MarkedSpan]) -> Outcome:
         """Points were written at these times. The times name no series, so they lift no protection."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
@@ -72,7 +72,7 @@ class Copier:
             self._send_all(self._comparison(with_surplus=False, is_exact=False), pieces, outcome)
         return outcome
 
-    def check(self, spans: Sequence[Span], link: Link) -> Outcome:
+    def check(self, spans: Sequence[MarkedSpan], link: Link) -> Outcome:
         """The sides may differ at these times, for no known reason. Nothing is removed."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
@@ -87,7 +87,7 @@ class Copier:
         outcome.without_surplus = subtracted([piece.span for piece in protected], centre_only)
         return outcome
 
-    def carry_deletes(self, spans: Sequence[Span], link: Link, deletes: Sequence[Span] | None) -> Outcome:
+    def carry_deletes(self, spans: Sequence[MarkedSpan], link: Link, deletes: Sequence[MarkedSpan] | None) -> Outcome:
         """Remove the points that the edge lacks at these times, of the series that the patterns match.
 
         A DELETE itself is never repeated. Its span may be joined from several, and so cover more than they did.
@@ -103,13 +103,13 @@ class Copier:
                 self._remove(named, link, outcome, outbox)
         return outcome
 
-    def times_without_dropped_series(self, deletes: Sequence[Span]) -> list[Span]:
+    def times_without_dropped_series(self, deletes: Sequence[MarkedSpan]) -> list[MarkedSpan]:
         """For each series that the edge has just dropped, the times at which the centre has no points of it.
 
         Only at these times will a DELETE be carried if the series is created again.
         """
         database = self._edge.database.path
-        free: list[Span] = []
+        free: list[MarkedSpan] = []
         for dropped in deletes:
             if dropped.kind is SpanKind.DROPPED_SERIES and dropped.last == GREATEST_TIME:
                 pattern = dropped.pattern
@@ -118,7 +118,7 @@ class Copier:
                 free += subtracted([dropped], [times._replace(deleted=dropped.deleted)] if times else [])
         return free
 
-    def list_deletes(self, spans: Sequence[Span]) -> Outcome:
+    def list_deletes(self, spans: Sequence[MarkedSpan]) -> Outcome:
         """As `carry_deletes`, for a sender that must not remove anything."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
@@ -128,7 +128,7 @@ class Copier:
 
     # -- comparing -----------------------------------------------------------------------------------------------------
 
-    def _next_pieces(self, spans: Sequence[Span]) -> list[Piece]:
+    def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[Piece]:
         """Small spans are handled together, because each call to the centre costs a round trip."""
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
@@ -144,7 +144,7 @@ class Copier:
                 break
         return pieces
 
-    def _selection_of(self, span: Span) -> Selection:
+    def _selection_of(self, span: MarkedSpan) -> Selection:
         if not span.deleted:
             return Selection(None, self._schemas.is_carried)
         database = self._edge.database.path
@@ -164,29 +164,31 @@ class Copier:
         points = 0 if is_exact else self._centre.pace.request_points
         return Comparison(self._edge, self._centre, with_surplus=with_surplus, unequal_points=points)
 
-    def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[Span, ...]:
-        times: tuple[Span, ...] = ()
+    def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[MarkedSpan, ...]:
+        times: tuple[MarkedSpan, ...] = ()
         for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
             times = joined([*times, *(diff.span for diff in batch if diff.kind is DifferenceKind.SURPLUS)])
             self._after_request()
         return times
 
-    def _times_of_foreign_series(self, pieces: Sequence[Piece]) -> list[Span]:
+    def _times_of_foreign_series(self, pieces: Sequence[Piece]) -> list[MarkedSpan]:
         """The centre has series that are not carried. The edge may create one later, and then a DELETE matches it."""
         digests = self._series_at_centre(pieces, self._schemas.foreign_devices)
-        return [Span(digest.first, digest.last) for digest in digests if not self._schemas.is_carried(*digest.key)]
+        return [
+            MarkedSpan(digest.first, digest.last) for digest in digests if not self._schemas.is_carried(*digest.key)
+        ]
 
-    def _left_out_at_centre(self, pieces: Sequence[Piece]) -> list[tuple[SeriesKey, Span]]:
+    def _left_out_at_centre(self, pieces: Sequence[Piece]) -> list[tuple[SeriesKey, MarkedSpan]]:
         """The times at which the centre has points of the series that are left out."""
         keys = {series.key for series in self._schemas.left_out}
         digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
-        return [(digest.key, Span(digest.first, digest.last)) for digest in digests if digest.key in keys]
+        return [(digest.key, MarkedSpan(digest.first, digest.last)) for digest in digests if digest.key in keys]
 
     def _series_at_centre(self, pieces: Sequence[Piece], devices: tuple[str, ...]) -> list[RangeDigest]:
         scopes = [Scope(piece.span.first, piece.span.last, devices) for piece in pieces if devices]
         return [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
 
-    def _extent_at_centre(self, keys: Collection[SeriesKey]) -> Span | None:
+    def _extent_at_centre(self, keys: Collection[SeriesKey]) -> MarkedSpan | None:
         """From the first to the last point of some series."""
         devices = tuple(sorted({device for device, _ in keys}))
         scopes = [Scope(LEAST_TIME, GREATEST_TIME, devices)] if devices else []
@@ -194,9 +196,11 @@ class Copier:
         digests = [digest for table in tables for digest in table.values() if digest.key in keys]
         if not digests:
             return None
-        return Span(min(digest.first for digest in digests), max(digest.last for digest in digests))
+        return MarkedSpan(min(digest.first for digest in digests), max(digest.last for digest in digests))
 
-    def _named_by(self, deletes: Sequence[Span], surplus: Sequence[Difference], outcome: Outcome) -> list[Difference]:
+    def _named_by(
+        self, deletes: Sequence[MarkedSpan], surplus: Sequence[Difference], outcome: Outcome
+    ) -> list[Difference]:
         """The parts of a surplus that a DELETE has certainly removed at the edge. Lists those that are in doubt."""
         named: list[Difference] = []
         for diff in surplus:
@@ -219,7 +223,7 @@ class Copier:
             doubtful = []
             for diff in batch:
                 if diff.kind is DifferenceKind.SURPLUS:
-                    expired = Span(LEAST_TIME, self._edge.deleted.of(diff.device))
+                    expired = MarkedSpan(LEAST_TIME, self._edge.deleted.of(diff.device))
                     doubtful += [(diff.key, part) for part in within([diff.span], expired)]
                     surplus += diff.outside([expired])
             self._add_losses(outcome, LossCause.DELETE_AFTER_EXPIRY, doubtful)
@@ -243,9 +247,9 @@ class Copier:
             for batch in comparison.differences(pieces):
                 self._send([diff for diff in batch if diff.kind is not DifferenceKind.SURPLUS], outbox)
 
-    def _send_exactly(self, pieces: Sequence[Piece], outcome: Outcome, *, with_surplus: bool) -> tuple[Span, ...]:
+    def _send_exactly(self, pieces: Sequence[Piece], outcome: Outcome, *, with_surplus: bool) -> tuple[MarkedSpan, ...]:
         """Send only the points that differ and are not protected. Returns the times of the centre's own points."""
-        centre_only: tuple[Span, ...] = ()
+        centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.
         kept = SeriesRanges().with_ranges(
             (key, part)
@@ -266,7 +270,7 @@ class Copier:
         self._conflicts.after_comparison(outcome.done, kept)
         return centre_only
 
-    def _resolve(self, unequal: list[Difference]) -> tuple[list[Difference], list[tuple[SeriesKey, Span]]]:
+    def _resolve(self, unequal: list[Difference]) -> tuple[list[Difference], list[tuple[SeriesKey, MarkedSpan]]]:
         """Divide differing values into those that the edge replaces, and those that the centre keeps."""
         if unequal and self._conflicts.saved is not None:
             for rows in self._rows_of(self._centre, unequal):
@@ -289,7 +293,7 @@ class Copier:
         protected = [(diff.key, part) for diff in surplus for part in within(link.protected_ranges, diff.span)]
         self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, protected)
 
-    def _add_losses(self, outcome: Outcome, cause: LossCause, lost: Iterable[tuple[SeriesKey, Span]]) -> None:
+    def _add_losses(self, outcome: Outcome, cause: LossCause, lost: Iterable[tuple[SeriesKey, MarkedSpan]]) -> None:
         database = self._edge.database.path
         new = [Loss("", cause, series_text(database, *key), times.first, times.last) for key, times in lost]
         outcome.losses = joined_losses(sorted([*outcome.losses, *new]))

@@ -6,7 +6,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.lease import PipeLease
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, subtracted
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME
 
@@ -69,31 +69,31 @@ class Gaps:
         """For a repair. The check lists those conflicts again that it still finds."""
         self._lease.check_again([ALL_TIMES])
         self._withdraw_too_old([ALL_TIMES])
-        self._lease.withdraw_losses(LossCause.VALUES_KEPT, Span(self._edge.deleted.latest + 1, GREATEST_TIME))
+        self._lease.withdraw_losses(LossCause.VALUES_KEPT, MarkedSpan(self._edge.deleted.latest + 1, GREATEST_TIME))
 
-    def _withdraw_too_old(self, checked: Sequence[Span]) -> None:
+    def _withdraw_too_old(self, checked: Sequence[MarkedSpan]) -> None:
         """A check sends the points that the centre had refused, if it takes them now, and the edge still has them."""
         self._edge.confirm()
         self._centre.confirm()
         first = max(self._edge.deleted.latest, self._centre.refused.latest) + 1
         for span in checked:
-            self._lease.withdraw_losses(LossCause.TOO_OLD_FOR_CENTRE, Span(max(span.first, first), span.last))
+            self._lease.withdraw_losses(LossCause.TOO_OLD_FOR_CENTRE, MarkedSpan(max(span.first, first), span.last))
 
-    def _has_points(self, keys: Collection[SeriesKey], times: Span) -> bool:
+    def _has_points(self, keys: Collection[SeriesKey], times: MarkedSpan) -> bool:
         devices = sorted({device for device, _ in keys})
         names = sorted({name for _, name in keys})
         self._keep_alive()
         return any(rows.points for rows in self._edge.rows(devices, times.first, times.last, names))
 
 
-def _reopened_times(old: CentreExpiry, new: CentreExpiry) -> list[Span]:
+def _reopened_times(old: CentreExpiry, new: CentreExpiry) -> list[MarkedSpan]:
     spans = set()
     for rule in {*old.refused.rules, *new.refused.rules, *new.deleted.rules}:
         reached = old.refused.of(rule)
         if new.deleted.of(rule) > old.deleted.of(rule):
             # This also tells of a time to live that was set and lifted between two looks.
             reached = max(reached, new.deleted.of(rule))
-        spans.add(Span(new.refused.of(rule) + 1, reached))
+        spans.add(MarkedSpan(new.refused.of(rule) + 1, reached))
     return sorted(span for span in spans if span.first <= span.last)
 
 

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, Pipe, PipeOpt
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes, Protection
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, Resync, StepId
 from iotdb_cluster.errors import ChangeRunning, RequestError
-from iotdb_cluster.types.backlog import Span, joined, subtracted
+from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted
 
 STEP_S = LEASE_MS / 3_000
 """The sender renews its lease, and records its progress, at least this often."""
@@ -36,7 +36,7 @@ class PipeLease:
         self.is_held = False
         self.finished = Finished()
         self.notes = PipeNotes()
-        self.fresh: list[Span] = []
+        self.fresh: list[MarkedSpan] = []
         """The changes that the last take has added, as far as they are not sent."""
         self.unlisted_losses: list[Loss] = []
 
@@ -118,7 +118,7 @@ class PipeLease:
             self.open()
             self.advance(releases=True)
 
-    def check_again(self, spans: Sequence[Span]) -> None:
+    def check_again(self, spans: Sequence[MarkedSpan]) -> None:
         """Add to the pipe's checks, which also holds the expiry of these times.
 
         They are entered as finished, and then as not confirmed by the centre. An edge of any release can do that.
@@ -138,7 +138,7 @@ class PipeLease:
                 self.unlisted_losses = joined_losses(sorted([*self.unlisted_losses, loss]))
                 self._on_unlisted(loss)
 
-    def withdraw_losses(self, cause: LossCause, times: Span) -> None:
+    def withdraw_losses(self, cause: LossCause, times: MarkedSpan) -> None:
         """Take those losses off the list that lie wholly within these times."""
         for loss in self.pipe.losses:
             if loss.cause is cause and times.first <= loss.first and loss.last <= times.last:

@@ -13,7 +13,7 @@ from iotdb_cluster.client.internal_session import Route
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.pipes import Removal
@@ -58,7 +58,7 @@ class Outbox:
         self._points = 0
         self._size_bytes = 0
         self._removals: list[Removal] = []
-        self.too_old: dict[str, Span] = {}
+        self.too_old: dict[str, MarkedSpan] = {}
         """For each device, the times of the points that the centre's time to live has refused."""
 
     def add_rows(self, rows: DeviceRows) -> None:
@@ -158,8 +158,8 @@ class Outbox:
         firsts = np.minimum.reduceat(rows.times, starts).tolist()
         lasts = np.maximum.reduceat(rows.times, starts).tolist()
         for device, first, last in zip(rows.devices, firsts, lasts, strict=True):
-            known = self.too_old.get(device, Span(first, last))
-            self.too_old[device] = Span(min(first, known.first), max(last, known.last))
+            known = self.too_old.get(device, MarkedSpan(first, last))
+            self.too_old[device] = MarkedSpan(min(first, known.first), max(last, known.last))
 
     def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
         """Each request has the size that the link allows when it is made."""

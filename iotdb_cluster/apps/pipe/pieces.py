@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.pipes import DigestTable, RangeDigest, Scope, add_digests, times_of
 
 _ANY_LENGTH = 1 << 64
@@ -23,7 +23,7 @@ class Selection(NamedTuple):
 class Piece(NamedTuple):
     """The first part of a span, with a digest for each selected device that has points then at the edge."""
 
-    span: Span
+    span: MarkedSpan
     selection: Selection
     digests: DigestTable
 
@@ -40,7 +40,7 @@ class Pieces:
         self._length = _ANY_LENGTH
         """The length of the next time range to count. It follows the density of the points that were counted last."""
 
-    def first_of(self, span: Span, max_points: int, selection: Selection) -> Piece:
+    def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> Piece:
         """The piece with which a span begins. It has more than half of `max_points`, unless it is the whole span."""
         digests = DigestTable()
         points = 0

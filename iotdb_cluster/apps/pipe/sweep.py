@@ -2,7 +2,7 @@
 
 from iotdb_cluster.apps.pipe.agenda import Outcome
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, Sweep
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 EVERY_MS = 86_400_000
@@ -17,9 +17,9 @@ class DailySweep:
     def __init__(self, pipe: Pipe, now_ms: int, precision: Precision) -> None:
         self._now_ms = now_ms
         self._border = (now_ms - RECENT_MS) * precision.per_ms
-        self._older = Span(pipe.sweep.next_time, self._border - 1)
+        self._older = MarkedSpan(pipe.sweep.next_time, self._border - 1)
         self._points_left = 0
-        self.span: Span | None = Span(self._border, GREATEST_TIME)
+        self.span: MarkedSpan | None = MarkedSpan(self._border, GREATEST_TIME)
         """What is to be compared next. None at the end."""
 
     @staticmethod
@@ -37,7 +37,7 @@ class DailySweep:
         if last >= self._border:
             self._points_left += 2 * outcome.points
             if last < GREATEST_TIME:
-                self.span = Span(last + 1, GREATEST_TIME)
+                self.span = MarkedSpan(last + 1, GREATEST_TIME)
                 return
             self._points_left = max(self._points_left, OLDER_POINTS)
         else:

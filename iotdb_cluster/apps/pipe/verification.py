@@ -18,7 +18,7 @@ from iotdb_cluster.apps.pipe.schema_differences import (
     tag_key_conflicts,
 )
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, ExpiredTimes, PipeSchema, SeriesKey
@@ -58,7 +58,7 @@ class _Finding:
     """All differences of one kind in one device."""
 
     points: int = 0
-    spans: tuple[Span, ...] = ()
+    spans: tuple[MarkedSpan, ...] = ()
 
 
 @dataclass(slots=True)
@@ -176,12 +176,12 @@ class Verification:
                     yield [diff for diff in batch if diff.last > self._refused.of(diff.device)]
             self._show(f"{self._verdict.points:,} points, up to {self._time_text(piece.span.last) or 'the end'}")
 
-    def _pieces(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> Iterator[Piece]:
+    def _pieces(self, spans: Sequence[MarkedSpan], devices: tuple[str, ...] | None) -> Iterator[Piece]:
         pieces = Pieces(self._edge)
         selection = Selection(devices, lambda *key: key not in self._incomparable)
         for first, last, _ in spans:
             while first <= last:
-                piece = pieces.first_of(Span(first, last), DIGEST_MAX_POINTS // 2, selection)
+                piece = pieces.first_of(MarkedSpan(first, last), DIGEST_MAX_POINTS // 2, selection)
                 yield piece
                 first = piece.span.last + 1
 
@@ -210,7 +210,7 @@ class Verification:
     def _sentence(self, device: str, kind: DifferenceKind, finding: _Finding) -> str:
         spans = finding.spans
         if len(spans) > _TIMES_NAMED:
-            spans = (*spans[: _TIMES_NAMED - 1], Span(spans[_TIMES_NAMED - 1].first, spans[-1].last))
+            spans = (*spans[: _TIMES_NAMED - 1], MarkedSpan(spans[_TIMES_NAMED - 1].first, spans[-1].last))
         texts = [[self._time_text(time) or str(time) for time in span[:2]] for span in spans]
         times = ", ".join(f"at {first}" if first == last else f"from {first} to {last}" for first, last in texts)
         path = current_path_text(self._edge.database.path + device)
@@ -220,7 +220,7 @@ class Verification:
         return exact_time_text(time, UTC, self._edge.precision)
 
 
-def _divided_by(refused: ExpiredTimes) -> list[Span]:
+def _divided_by(refused: ExpiredTimes) -> list[MarkedSpan]:
     """All times, in spans of which the centre refuses either all or none for each device."""
     ends = sorted({*refused.rules.values(), GREATEST_TIME} - {LEAST_TIME})
-    return [Span(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]
+    return [MarkedSpan(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]

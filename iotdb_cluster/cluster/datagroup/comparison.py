@@ -32,7 +32,7 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.store_history import PresentDatabase
-from iotdb_cluster.types.backlog import Span, joined, subtracted
+from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted
 from iotdb_cluster.types.disputes import Comparison, Difference
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -62,7 +62,7 @@ async def present_page(member: DataGroupMember, request: PresentRequest, deadlin
     if present is None:
         return PresentPage(applied, GREATEST_TIME, ())
     if request.is_exact:
-        checksum = _exact_checksum(member, present, Span(request.first, request.last))
+        checksum = _exact_checksum(member, present, MarkedSpan(request.first, request.last))
         whole = PeriodSummary(request.first, request.last, 0, checksum)
         return PresentPage(applied, request.last, (ListedPeriod.of(whole),))
     periods: list[Period] = []
@@ -110,11 +110,11 @@ async def compare_with(peer: Node, member: DataGroupMember, database: str, earli
     raise Busy(f"each comparison of {database} has found further differences")
 
 
-def _spans_of(differences: Sequence[Difference]) -> list[Span]:
-    return [Span(difference.first, difference.last) for difference in differences]
+def _spans_of(differences: Sequence[Difference]) -> list[MarkedSpan]:
+    return [MarkedSpan(difference.first, difference.last) for difference in differences]
 
 
-def _lies_in(span: Span, others: Sequence[Span]) -> bool:
+def _lies_in(span: MarkedSpan, others: Sequence[MarkedSpan]) -> bool:
     return any(other.first <= span.first and span.last <= other.last for other in others)
 
 
@@ -125,13 +125,13 @@ def _with_unresolved(comparison: Comparison, earlier: Sequence[Difference]) -> C
     return Comparison(sorted([*comparison.differences, *unresolved], key=attrgetter("first")), comparison.skipped)
 
 
-async def _compare(peer: Node, member: DataGroupMember, database: str, disputed: Sequence[Span]) -> Comparison:
+async def _compare(peer: Node, member: DataGroupMember, database: str, disputed: Sequence[MarkedSpan]) -> Comparison:
     request = PresentRequest(database, LEAST_TIME, 0, tuple(DisputedTimes(span.first, span.last) for span in disputed))
     comparison, in_memory = await _compare_periods(peer, member, request)
     if not supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
         return comparison
     differences = list(comparison.differences)
-    compared: list[Span] = []
+    compared: list[MarkedSpan] = []
     clock = member.context.clock
     deadline = _read_deadline(member)
     for span in _older_parts(comparison.skipped, in_memory, disputed):
@@ -147,11 +147,11 @@ async def _compare(peer: Node, member: DataGroupMember, database: str, disputed:
 
 async def _compare_periods(
     peer: Node, member: DataGroupMember, request: PresentRequest
-) -> tuple[Comparison, list[Span]]:
+) -> tuple[Comparison, list[MarkedSpan]]:
     """Compare by saved checksums. Also return the times of the rows that either replica has in memory."""
     differences: list[Difference] = []
-    skipped: list[Span] = []
-    in_memory: list[Span] = []
+    skipped: list[MarkedSpan] = []
+    in_memory: list[MarkedSpan] = []
     first = LEAST_TIME
     while first <= GREATEST_TIME:
         present, page = await _both_at_one_entry(peer, member, replace(request, first=first))
@@ -160,24 +160,26 @@ async def _compare_periods(
             own = sum_of(each.checksum for each in pair.own)
             other = sum_of(each.checksum for each in pair.other)
             if own is None or other is None or pair.last > page.last:
-                skipped.append(Span(pair.first, pair.last))
-                in_memory += [Span(each.first, each.last) for each in (*pair.own, *pair.other) if not each.size]
+                skipped.append(MarkedSpan(pair.first, pair.last))
+                in_memory += [MarkedSpan(each.first, each.last) for each in (*pair.own, *pair.other) if not each.size]
             elif own != other:
                 differences.append(Difference(pair.first, pair.last, own, other))
         first = page.last + 1
     return Comparison(differences, skipped), in_memory
 
 
-def _older_parts(skipped: Sequence[Span], in_memory: Sequence[Span], disputed: Sequence[Span]) -> list[Span]:
+def _older_parts(
+    skipped: Sequence[MarkedSpan], in_memory: Sequence[MarkedSpan], disputed: Sequence[MarkedSpan]
+) -> list[MarkedSpan]:
     """Each skipped range up to its first row in memory.
 
     Time may run out, so disputed ones come first, and then the newest. Older periods get saved checksums anyway.
     """
-    parts: list[Span] = []
+    parts: list[MarkedSpan] = []
     for pair in pair_up(skipped, in_memory):
         last = min((span.first - 1 for span in pair.other), default=pair.last)
         if pair.first <= last:
-            parts.append(Span(pair.first, last))
+            parts.append(MarkedSpan(pair.first, last))
     urgent = set(overlapping(parts, disputed))
     return sorted(parts, key=lambda span: (span not in urgent, -span.first))
 
@@ -193,11 +195,11 @@ async def _exact_checksums(
     if any((listed.first, listed.last) != (request.first, request.last) for listed in page.periods):
         raise MalformedInput(f"{peer} has read another time range of {request.database} than it was asked for")
     other = sum_of(listed.summary().checksum for listed in page.periods)
-    own = None if other is None else _exact_checksum(member, present, Span(request.first, request.last))
+    own = None if other is None else _exact_checksum(member, present, MarkedSpan(request.first, request.last))
     return own, other
 
 
-def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: Span) -> Checksum | None:
+def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: MarkedSpan) -> Checksum | None:
     """None if the range has rows in memory, or if its files cannot be read now, or not soon enough."""
     history, path = member.store.history, present.owner.path
     if present.has_rows_in_memory(span.first, span.last):

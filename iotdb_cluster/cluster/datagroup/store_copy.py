@@ -32,7 +32,7 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
-from iotdb_cluster.types.periods import Checksum, TimeRange, overlapping
+from iotdb_cluster.types.periods import Checksum, SpanLike, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause
 
@@ -345,7 +345,7 @@ class StoreCopy:
         losses = {database.path: database.losses for database in plan.manifest.databases}
         damaged = self._store.damaged_paths
         for database in (each for each in own.databases if each.path in losses):
-            lacking: list[TimeRange] = [each for each in plan.unavailable if each.database == database.path]
+            lacking: list[SpanLike] = [each for each in plan.unavailable if each.database == database.path]
             lacking += [span for loss in losses[database.path] if loss not in database.losses for span in loss.spans]
             for file in (each for each in database.files if each.directory_path not in kept):
                 is_lacking = any(each.first <= file.max_time and file.min_time <= each.last for each in lacking)

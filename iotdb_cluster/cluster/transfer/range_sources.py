@@ -16,9 +16,9 @@ from iotdb_cluster.errors import FileDamaged, RequestError
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.timeseries.epochs import is_unchanged
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.lost_files import FileLoss
-from iotdb_cluster.types.periods import Pair, PeriodSummary, TimeRange, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import Pair, PeriodSummary, SpanLike, overlapping, pair_up, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -87,7 +87,7 @@ class OwnSide:
     """The receiver's own store, with its damaged ranges as unknown ones, and the times at which replicas differ."""
 
     offer: RemoteHistory
-    disputed: Mapping[str, Sequence[Span]]
+    disputed: Mapping[str, Sequence[MarkedSpan]]
 
 
 class RangeSources:
@@ -185,7 +185,7 @@ class RangeSources:
         is_later = helper.manifest.covered.index > self._offer.manifest.covered.index
         return None if is_later and ours.widened.of_device != theirs.widened.of_device else theirs
 
-    def _is_unchanged(self, helper: RemoteHistory, path: str, times: TimeRange) -> bool:
+    def _is_unchanged(self, helper: RemoteHistory, path: str, times: SpanLike) -> bool:
         if self._is_move:
             return True
         earlier, later = sorted((self._offer.manifest, helper.manifest), key=lambda manifest: manifest.covered.index)

@@ -4,8 +4,8 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, may_share_points
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.periods import TimeRange, overlapping
+from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.periods import SpanLike, overlapping
 
 
 async def rebuild_from(helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile) -> Rebuild | None:
@@ -13,12 +13,12 @@ async def rebuild_from(helper: RemoteHistory, offer: RemoteHistory, damaged: Dat
 
     The caller must still prove that the times of that file have not changed between both indexes.
     """
-    path, times = damaged.database, Span(damaged.min_time, damaged.max_time)
+    path, times = damaged.database, MarkedSpan(damaged.min_time, damaged.max_time)
     ours, theirs = offer.database(path), helper.database(path)
     if ours is None or theirs is None:
         return None
     # After a loss, overwritten values may have returned there. They must not replace those of intact files here.
-    doubtful: list[TimeRange] = [span for loss in theirs.losses if loss not in ours.losses for span in loss.spans]
+    doubtful: list[SpanLike] = [span for loss in theirs.losses if loss not in ours.losses for span in loss.spans]
     doubtful += [unknown for unknown in helper.unknown_in(path) if not unknown.digest]
     if overlapping([times], doubtful):
         return None

@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -131,8 +131,8 @@ class RemoteHistory:
     def unknown_in(self, database: str) -> list[UnknownRange]:
         return [unknown for unknown in self.unknown if unknown.database == database]
 
-    def disputed_in(self, database: str) -> list[Span]:
-        return [Span(each.first, each.last) for each in self.disputed if each.database == database]
+    def disputed_in(self, database: str) -> list[MarkedSpan]:
+        return [MarkedSpan(each.first, each.last) for each in self.disputed if each.database == database]
 
     def path_of(self, file: DataFile) -> str:
         """Where `readFile` finds a file of `periods_with_files`."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, MarkedSpan
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 
 
@@ -17,16 +17,16 @@ class SpanRecord:
     deleted: Annotated[str, 3] = ""
 
     @property
-    def span(self) -> Span:
-        return Span(self.first, self.last, self.deleted)
+    def span(self) -> MarkedSpan:
+        return MarkedSpan(self.first, self.last, self.deleted)
 
 
-def encode_spans(spans: tuple[Span, ...]) -> bytes:
+def encode_spans(spans: tuple[MarkedSpan, ...]) -> bytes:
     return each(spans, lambda span: i64(span.first) + i64(span.last) + text(span.deleted))
 
 
-def read_spans(reader: PayloadReader) -> tuple[Span, ...]:
-    return reader.each(lambda: Span(reader.i64(), reader.i64(), reader.text()), 20)
+def read_spans(reader: PayloadReader) -> tuple[MarkedSpan, ...]:
+    return reader.each(lambda: MarkedSpan(reader.i64(), reader.i64(), reader.text()), 20)
 
 
 def encode_backlog(backlog: Backlog) -> bytes:

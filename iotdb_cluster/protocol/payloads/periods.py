@@ -9,7 +9,7 @@ from typing import Annotated, TypeVar
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import read_record
-from iotdb_cluster.types.backlog import SPANS_MAX, Span
+from iotdb_cluster.types.backlog import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
@@ -142,11 +142,11 @@ class PresentRequest:
     is_exact: Annotated[bool, 6] = False
     """From format 10 on: the response has one period from `first` to `last`. The replica reads its files for that."""
 
-    def disputed_spans(self) -> list[Span]:
+    def disputed_spans(self) -> list[MarkedSpan]:
         """Raise `MalformedInput`."""
         if len(self.disputed) > SPANS_MAX or any(times.first > times.last for times in self.disputed):
             raise MalformedInput("a comparison disputes too many time ranges, or an impossible one")
-        return [Span(times.first, times.last) for times in self.disputed]
+        return [MarkedSpan(times.first, times.last) for times in self.disputed]
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ import numpy as np
 
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
 
 _NEAR = 1_000
 """Times within this distance share a span, so that most single rows change nothing."""
@@ -53,21 +53,21 @@ class ChangedRanges:
         backlog = self.backlog._replace(round=self.backlog.round or moved.backlog.round)
         return ChangedRanges(backlog.with_changes(spans))
 
-    def after_change(self, *spans: Span) -> "ChangedRanges":
+    def after_change(self, *spans: MarkedSpan) -> "ChangedRanges":
         return ChangedRanges(self.backlog.with_changes(spans)) if self.is_recording else self
 
     def after_row(self, time: int) -> "ChangedRanges":
         if any(first <= time <= last and not deleted for first, last, deleted in reversed(self.backlog.waiting)):
             return self
-        return self.after_change(Span(time, min(time + _NEAR, ALL_TIMES.last)))
+        return self.after_change(MarkedSpan(time, min(time + _NEAR, ALL_TIMES.last)))
 
     def after_rows(self, times: Times) -> "ChangedRanges":
         first, last = int(times.min()), int(times.max())
         if last - first <= _NEAR:
-            return self.after_change(Span(first, last))
+            return self.after_change(MarkedSpan(first, last))
         times = np.unique(times)
         gaps = np.diff(times).view(np.uint64)
         cuts = np.sort(np.argsort(gaps, kind="stable")[-_GAPS_MAX:])
         firsts = [first, *times[cuts + 1].tolist()]
         lasts = [*times[cuts].tolist(), last]
-        return self.after_change(*map(Span, firsts, lasts))
+        return self.after_change(*map(MarkedSpan, firsts, lasts))

@@ -51,7 +51,7 @@ from iotdb_cluster.storage.timeseries.schema.templates import Measurements
 from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import Span, SpanKind
+from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -175,7 +175,7 @@ class StoreState:
                 self._delete_named(plan, named, buckets)
             case DeletePlan():
                 for owner in self._delete(plan, buckets):
-                    owner.changes = owner.changes.after_change(Span(plan.first, plan.time, plan.path))
+                    owner.changes = owner.changes.after_change(MarkedSpan(plan.first, plan.time, plan.path))
                 self.deletes += 1
             case BlockPlan() if plan.database != ROOT:
                 self._insert_block(plan)
@@ -536,12 +536,12 @@ class StoreState:
         for owner in [database for path, database in self.databases.items() if wide.may_match_below(nodes_of(path))]:
             targets, exact = stored_patterns(self.schema, owner.path, named, buckets)
             if isinstance(plan, DeletePlan):
-                spans = [Span.of(SpanKind.EXACT_DELETE, pattern, plan.first, plan.time) for pattern in exact]
+                spans = [MarkedSpan.of(SpanKind.EXACT_DELETE, pattern, plan.first, plan.time) for pattern in exact]
                 for path, own_buckets in targets:
                     self._delete(DeletePlan(plan.time, path, plan.first), own_buckets)
                 self.deletes += len(targets)
             else:
-                spans = [Span.of(SpanKind.DROPPED_SERIES, pattern) for pattern in exact]
+                spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, pattern) for pattern in exact]
                 for path, own_buckets in targets:
                     self.delete_series(path, own_buckets)
             owner.changes = owner.changes.after_change(*spans)

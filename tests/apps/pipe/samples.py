@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import object_array
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.pipes import (
     Database,
@@ -72,7 +72,7 @@ CALLS = {
 """Each value with its encoder and its reader."""
 
 OPTIONS = PipeOptions("ulm", SOURCE.path, "centre:6667", TARGET.path, 10_000, True)
-_WRITTEN, _DELETED = Span(1, 2), Span(3, 4, "root.plant.*.bar")
+_WRITTEN, _DELETED = MarkedSpan(1, 2), MarkedSpan(3, 4, "root.plant.*.bar")
 _LOSS = Loss("ulm", LossCause.DELETE_NOT_CARRIED, "root.plant.press.bar", 5, 6)
 OUTGOING = Pipe(
     options=OPTIONS,
@@ -80,9 +80,9 @@ OUTGOING = Pipe(
     created_ms=7,
     lease_id=b"holder",
     stepped_at_ms=8,
-    changes=Backlog(9, (_WRITTEN, _DELETED), (Span(10, 11),)),
-    checks=Backlog(12, (Span(13, 14),), (Span(15, 16),)),
-    link=Link(TARGET.id, 17, (Span(18, 19),), (Span(20, 21),), True),
+    changes=Backlog(9, (_WRITTEN, _DELETED), (MarkedSpan(10, 11),)),
+    checks=Backlog(12, (MarkedSpan(13, 14),), (MarkedSpan(15, 16),)),
+    link=Link(TARGET.id, 17, (MarkedSpan(18, 19),), (MarkedSpan(20, 21),), True),
     taken_at_ms=22,
     delivered_ms=23,
     left_out="größe",
@@ -99,7 +99,16 @@ _STEP_ID = steps.StepId("ulm", b"holder", 9)
 STEPS = [
     steps.PipeOpened(OPTIONS, b"holder", True, "sender", 34),
     steps.PipeAdvanced(
-        _STEP_ID, (_DELETED,), (Span(13, 13),), (Span(20, 20),), (_LOSS,), "a", Sweep(35, 36), True, True, 37
+        _STEP_ID,
+        (_DELETED,),
+        (MarkedSpan(13, 13),),
+        (MarkedSpan(20, 20),),
+        (_LOSS,),
+        "a",
+        Sweep(35, 36),
+        True,
+        True,
+        37,
     ),
     steps.PipeLinked(_STEP_ID, steps.Resync.ADOPT, b"target-2", 38),
     steps.PipeAccepted(INCOMING, SOURCE.id, 27),
@@ -111,8 +120,8 @@ STEPS = [
 
 NOTES = PipeNotes(
     Protection(
-        (Span(39, 40),),
-        SeriesRanges({(".a", "v"): (Span(41, 42),)}),
+        (MarkedSpan(39, 40),),
+        SeriesRanges({(".a", "v"): (MarkedSpan(41, 42),)}),
         SeriesRanges({ALL_SERIES: (ALL_TIMES,)}),
         b"listed",
     ),
@@ -126,4 +135,4 @@ NOTED_PIPES = Pipes(
 )
 NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True, is_former_target=True)
 NOTED_STEP = STEPS[1]._replace(losses=(_NEWER_LOSS,), notes=NOTES, withdrawn=(_LOSS,))
-DAMAGE_STEP = steps.SourceDamaged(OPTIONS.database, FileLoss(b"digest", (Span(49, 50),)))
+DAMAGE_STEP = steps.SourceDamaged(OPTIONS.database, FileLoss(b"digest", (MarkedSpan(49, 50),)))

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, OutOfTtl
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.pipes.centre import _fenced_state
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span, within
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan, within
 from iotdb_cluster.types.pipes import Database, PipeRefused, Sender
 from iotdb_cluster.types.series_ranges import RANGES_MAX, SeriesRanges
 from tests.apps.pipe.samples import INCOMING, NOTES, OPTIONS, OUTGOING, ROWS, SOURCE, TARGET
@@ -30,10 +30,10 @@ def test_an_expiry_is_refused_if_a_late_point_came_after_it_was_planned():
     caught_up = Pipes((Pipe(OPTIONS, "sender", 0, checks=Backlog()),))
     up_to_100 = ExpiryAllowed(GuardedExpiry(SOURCE.path, ((f"{SOURCE.path}.**", 100),)), b"basis")
 
-    with_new_point = caught_up.after_changes(PointsChanged(SOURCE.path, (Span(101, 101),)))
+    with_new_point = caught_up.after_changes(PointsChanged(SOURCE.path, (MarkedSpan(101, 101),)))
     assert with_new_point == with_new_point.after_expiry(up_to_100, ())
 
-    with_late_point = caught_up.after_changes(PointsChanged(SOURCE.path, (Span(100, 100),)))
+    with_late_point = caught_up.after_changes(PointsChanged(SOURCE.path, (MarkedSpan(100, 100),)))
     with pytest.raises(PlanOutdated, match="the pipe ulm has new work"):
         with_late_point.after_expiry(up_to_100, ())
 
@@ -47,7 +47,7 @@ def test_an_expiry_is_refused_if_a_series_was_left_out_after_it_was_planned():
 @pytest.mark.parametrize(("devices", "names", "times"), [(1, 40, 40), (40, 40, 1), (RANGES_MAX + 1, 1, 1)])
 def test_very_many_protected_ranges_are_joined_and_none_is_forgotten(devices, names, times):
     added = [
-        ((f".d{device}", f"s{name}"), Span(device + 2 * time, device + 2 * time))
+        ((f".d{device}", f"s{name}"), MarkedSpan(device + 2 * time, device + 2 * time))
         for device, name, time in product(range(devices), range(names), range(times))
     ]
     ranges = SeriesRanges().with_ranges(added)

@@ -14,7 +14,7 @@ from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.protocol.payloads.periods import DisputedTimes, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.system.background_time import BackgroundTime
-from iotdb_cluster.types.backlog import SPANS_MAX, Span
+from iotdb_cluster.types.backlog import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -193,7 +193,7 @@ def test_a_dispute_that_is_named_again_during_a_comparison_stays(replicas):
     for member in replicas.both:
         member.flush(day(1, value=3))
     replicas.settle()
-    peer.before_request = lambda request: peer.store.history.disputes.add("root.sg", [Span(100, 109)])
+    peer.before_request = lambda request: peer.store.history.disputes.add("root.sg", [MarkedSpan(100, 109)])
     replicas.compare(peer)
     assert [(100, 109)] == peer.disputed_times()
 

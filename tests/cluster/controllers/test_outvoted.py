@@ -14,7 +14,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -246,8 +246,8 @@ def test_a_dispute_whose_other_side_leaves_is_noted_until_a_choice_for_its_times
     assert 0 == count_undecided(disk)
     survivor.set_voters(1, 2)
     assert [] == survivor.compare()
-    notes.remove("root.other", Span(100, 109))
-    notes.remove("root.sg", Span(200, 209))
+    notes.remove("root.other", MarkedSpan(100, 109))
+    notes.remove("root.sg", MarkedSpan(200, 209))
     assert 1 == count_undecided(disk)
-    notes.remove("root.sg", Span(100, 109))
+    notes.remove("root.sg", MarkedSpan(100, 109))
     assert 0 == count_undecided(disk)

@@ -13,7 +13,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, ExpirePlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
@@ -168,7 +168,7 @@ def test_nothing_is_replaced_unless_the_result_fits_and_the_reported_room_is_eno
 
 def test_disputed_files_make_no_room_because_they_are_kept():
     scene = with_prices()
-    scene.follower.store.history.disputes.add("root.sg", [Span(0, 1_000)])
+    scene.follower.store.history.disputes.add("root.sg", [MarkedSpan(0, 1_000)])
     with pytest.raises(DiskNearlyFull):
         scene.copy()
     assert scene.follower.store.awaited is None

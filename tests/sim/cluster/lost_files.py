@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Incom
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
 from iotdb_cluster.server.services.backups import BackupService
 from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, set_aside
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from tests.sim.cluster.moving_scene import new_session
 
 
@@ -27,7 +27,7 @@ def lose_files(scene, database, times):
         lost += set_aside(node.disk, directory)
     node.start()
     scene.settle()
-    return Span(min(file.min_time for file in lost), max(file.max_time for file in lost)) if lost else None
+    return MarkedSpan(min(file.min_time for file in lost), max(file.max_time for file in lost)) if lost else None
 
 
 def report_refill(scene, database, times):

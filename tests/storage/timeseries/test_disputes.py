@@ -5,10 +5,10 @@ from random import Random
 import pytest
 
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from tests.sim.disk import SimDisk
 
-MONDAY, FRIDAY = Span(100, 199), Span(500, 599)
+MONDAY, FRIDAY = MarkedSpan(100, 199), MarkedSpan(500, 599)
 
 
 @pytest.fixture

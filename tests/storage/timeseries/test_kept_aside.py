@@ -10,7 +10,7 @@ from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, St
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.parquet import aside
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.disk import SimDisk
@@ -26,7 +26,7 @@ def dispute(*, has_links=True):
     disk.has_links = has_links
     absence = Absence(disk)
     absence.miss(day(3, value=2))
-    absence.follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    absence.follower.store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
     return absence, f"{DIRECTORY}/{files_of(absence.follower)[1].directory_path}"
 
 
@@ -41,7 +41,7 @@ def test_files_on_which_replicas_disagree_are_kept_aside():
     follower.write(day(3, value=2))
     follower.flush()
     disputed = list(periods_of(files_of(follower), ()))[1]
-    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    follower.store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
     follower.reopen()
     assert [2, 3] == absence.catch_up()
     assert sorted(file.name for file in disputed.files) == follower.disk.list_directory(f"damaged/{DIRECTORY}/root.sg")
@@ -53,7 +53,7 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
     follower = absence.follower
     follower.write(day(3, value=7))
     follower.flush()
-    follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+    follower.store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
     absence.miss(day(3))
     absence.miss(day(missed_day, value=2))
     copy(Source(absence.leader.store, absence.leader.disk), follower.store, follower.disk)
@@ -64,7 +64,7 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
 def test_a_replica_does_not_keep_a_side_that_is_damaged():
     absence = Absence(disk=SimDisk(Random(1)))
     store = absence.follower.store
-    store.history.disputes.add("root.sg", [Span(300, 309)])
+    store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
     store.note_damage(files_of(absence.follower)[1].directory_path, "a test")
     absence.miss(day(6))
     assert [2, 3, 6] == absence.catch_up()
@@ -126,7 +126,7 @@ def test_a_dispute_that_is_named_while_files_are_pulled_counts():
     read_file = source.read_file
 
     async def read_after_dispute(*arguments):
-        follower.store.history.disputes.add("root.sg", [Span(300, 309)])
+        follower.store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
         return await read_file(*arguments)
 
     source.read_file = read_after_dispute

@@ -16,7 +16,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten, check_whole
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.periods import Checksum
@@ -151,7 +151,7 @@ def test_large_indexes_shorten_a_span(monkeypatch):
 def test_a_disputed_damaged_or_expiring_span_is_left_out(obstacle):
     bench = pumps()
     if obstacle == "dispute":
-        bench.store.history.disputes.add("root.sg", [Span(5, 5)])
+        bench.store.history.disputes.add("root.sg", [MarkedSpan(5, 5)])
     elif obstacle == "damage":
         bench.store.note_damage(next(bench.store.data_files()).directory_path, "a bad sector")
     else:

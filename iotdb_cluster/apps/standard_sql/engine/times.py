@@ -24,21 +24,21 @@ _GAP_MIN_US = HOUR_US // 6
 
 
 @dataclass(frozen=True, slots=True)
-class TimeRange:
-    """Times in the unit of the cluster. Both ends are included."""
+class TimeBounds:
+    """What a condition demands of the time, in the unit of the cluster. Each bound is included, or is missing."""
 
     first: int = LEAST_TIME
     last: int = GREATEST_TIME
 
     @classmethod
-    def of_micros(cls, micros: "TimeRange", precision: Precision) -> "TimeRange":
+    def of_micros(cls, micros: "TimeBounds", precision: Precision) -> "TimeBounds":
         """Exactly those times that `to_timestamps` puts into a range of microseconds."""
         first = first_time_from(micros.first, precision) if micros.has_first else LEAST_TIME
         last = first_time_from(micros.last + 1, precision) - 1 if micros.has_last else GREATEST_TIME
         return cls(first, last) & cls()
 
-    def __and__(self, other: "TimeRange") -> "TimeRange":
-        return TimeRange(max(self.first, other.first), min(self.last, other.last))
+    def __and__(self, other: "TimeBounds") -> "TimeBounds":
+        return TimeBounds(max(self.first, other.first), min(self.last, other.last))
 
     @property
     def has_first(self) -> bool:
@@ -64,11 +64,11 @@ class TimeRange:
         return " ".join(ends) or "all"
 
 
-TimeRanges = Sequence[TimeRange]
+BoundsUnion = Sequence[TimeBounds]
 """They ascend, and do not overlap. With none, no time is left."""
 
 
-def union_of(ranges: Sequence[TimeRange]) -> TimeRanges:
+def union_of(ranges: Sequence[TimeBounds]) -> BoundsUnion:
     """Few ranges that include all of these."""
     kept = [times for times in ranges if not times.is_empty]
     if len(kept) < 2:
@@ -80,7 +80,7 @@ def union_of(ranges: Sequence[TimeRange]) -> TimeRanges:
 
 def joined_ranges(
     firsts: NDArray[np.int64], lasts: NDArray[np.int64], *, gap_min: int = _GAP_MIN_US
-) -> Iterator[tuple[TimeRange, NDArray[np.int64]]]:
+) -> Iterator[tuple[TimeBounds, NDArray[np.int64]]]:
     """Few ranges that include all given ones, each with the positions of its members. Empty ones are left out."""
     order = np.flatnonzero(firsts <= lasts)
     order = order[np.argsort(firsts[order], kind="stable")]
@@ -91,7 +91,7 @@ def joined_ranges(
     gaps = np.where(firsts[order[1:]] > reached[:-1], firsts[order[1:]].astype(np.float64) - reached[:-1], 0)
     widest = np.argsort(gaps, kind="stable")[::-1][: RANGES_MAX_COUNT - 1]
     for members in np.split(order, np.sort(widest[gaps[widest] > gap_min]) + 1):
-        yield TimeRange(int(firsts[members[0]]), int(lasts[members].max())), members
+        yield TimeBounds(int(firsts[members[0]]), int(lasts[members].max())), members
 
 
 def first_time_from(micros: int, precision: Precision) -> int:

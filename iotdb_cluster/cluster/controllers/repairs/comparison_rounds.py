@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_wi
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import Comparison, Verdict
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
@@ -110,7 +110,7 @@ class ComparisonRounds:
             self._member.store.history.undecided.add(database, ended, "the node of the other side left the group")
         self._disputes.record(database, verdict, is_durable=True)
 
-    def _keep_aside(self, database: str, spans: Sequence[Span]) -> None:
+    def _keep_aside(self, database: str, spans: Sequence[MarkedSpan]) -> None:
         """These files may have the only right points. A change of the nodes would drop them."""
         member, history = self._member, self._member.store.history
 
@@ -128,13 +128,13 @@ class ComparisonRounds:
                         log.error("disputed_file_not_kept", path=path, reason=str(error))
 
 
-def _new_in(spans: Sequence[Span], earlier: Sequence[Span]) -> list[Span]:
+def _new_in(spans: Sequence[MarkedSpan], earlier: Sequence[MarkedSpan]) -> list[MarkedSpan]:
     """A span that has only grown is not new. That happens at each comparison while its partition is being written."""
     known = overlapping(spans, earlier)
     return [span for span in spans if span not in known]
 
 
-def _ends(comparison: Comparison | None, disputed: Sequence[Span]) -> bool:
+def _ends(comparison: Comparison | None, disputed: Sequence[MarkedSpan]) -> bool:
     return comparison is not None and not comparison.differences and comparison.shows_equal(disputed)
 
 

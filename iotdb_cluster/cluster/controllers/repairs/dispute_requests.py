@@ -21,7 +21,7 @@ from iotdb_cluster.protocol.payloads.disputes import (
     ListedReplica,
     ValuePage,
 )
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.periods import overlapping
@@ -64,7 +64,7 @@ class DisputeRequests:
             raise NoReplica(f"its replica of the data group {request.group} is not open")
         if request.action is Action.COMPARE:
             # Only a command that carries out a choice asks for this, and it asks each replica.
-            member.store.history.undecided.remove(request.database, Span(request.first, request.last))
+            member.store.history.undecided.remove(request.database, MarkedSpan(request.first, request.last))
             await _compare_soon(member, request, deadline)
             return self._listing()
         if request.action is Action.TAKE:
@@ -74,7 +74,7 @@ class DisputeRequests:
 
     def _begin_replacement(self, member: DataGroupMember, request: DisputeRequest) -> None:
         """A repeated request begins nothing while the first one runs."""
-        disputes, span = member.store.history.disputes, Span(request.first, request.last)
+        disputes, span = member.store.history.disputes, MarkedSpan(request.first, request.last)
         if request.source == member.context.me.identifier or request.source not in _voters_of(member):
             raise RequestError(f"node {request.source} is no other voter of the data group {request.group}")
         if not overlapping([span], disputes.by_database().get(request.database, ())):

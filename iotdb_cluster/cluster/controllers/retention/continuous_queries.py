@@ -37,7 +37,7 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.backlog import ALL_TIMES, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import TakeChangesPlan
@@ -294,14 +294,14 @@ class ContinuousQueryController:
         waiting = query.waiting
         if waiting is not None and result.has_found_room:
             # The new target needs all its earlier results. The runs for these find out which devices still wait.
-            released.append(Span(waiting.first, max(waiting.first, query.never_computed_from - 1)))
+            released.append(MarkedSpan(waiting.first, max(waiting.first, query.never_computed_from - 1)))
             waiting = None
         notes = notes._replace(time=now, gaps=(*notes.gaps, *released))
         deferred_from = min(still_deferred_from, result.deferred_from)
         waiting = joined_waiting(waiting, result.refused)
         return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from, waiting)
 
-    def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[Span], int]:
+    def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[MarkedSpan], int]:
         """Find the deferred windows that have certainly ended by now. Returns them, and the start of the others."""
         if query.deferred_from == NOTHING_DEFERRED:
             return [], NOTHING_DEFERRED
@@ -311,4 +311,6 @@ class ContinuousQueryController:
         until = max(trusted_until, schedule.start_of(schedule.due(precision.from_ns(guarded_ns))))
         if until <= query.deferred_from:
             return [], query.deferred_from
-        return [Span(query.deferred_from, until - 1)], until if until < query.never_computed_from else NOTHING_DEFERRED
+        return [
+            MarkedSpan(query.deferred_from, until - 1)
+        ], until if until < query.never_computed_from else NOTHING_DEFERRED

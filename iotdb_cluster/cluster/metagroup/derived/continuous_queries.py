@@ -45,7 +45,7 @@ from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, within
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, SpanKind, within
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -226,7 +226,9 @@ class ContinuousQueries:
         for query in self.readers_of(record.database):
             reached = [query.affected_by(one.span, is_source=True) for one in record.ranges]
             # A reopened range has whole windows, and the entry knows no schedule. So none is cut in two.
-            reopened = tuple(one for one in query.upkeep.reopened if not within(reached, Span(one.first, one.last)))
+            reopened = tuple(
+                one for one in query.upkeep.reopened if not within(reached, MarkedSpan(one.first, one.last))
+            )
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
         return self._with(changed)
 
@@ -247,9 +249,9 @@ class ContinuousQueries:
             for loss in self.losses
             if loss.owner in names
             and loss.cause is LossCause.POINTS_MISSING
-            and within(spans, Span(loss.first, loss.last))
+            and within(spans, MarkedSpan(loss.first, loss.last))
         ]
-        spans += [Span(loss.first, loss.last) for loss in refilled]
+        spans += [MarkedSpan(loss.first, loss.last) for loss in refilled]
         sources = [change.database + BELOW]
         expiries = [time for rule, time in self.expired if overlap(sources, [rule.removesuffix(BELOW) + BELOW])]
         withdrawn = [loss for loss in refilled if all(loss.first > time for time in expiries)]

@@ -8,7 +8,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, text
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
 from iotdb_cluster.types.dates.clock_changes import ClockChange, RecordedRules
 from iotdb_cluster.types.patterns import BELOW, overlap
 
@@ -156,7 +156,7 @@ class ContinuousQuery(NamedTuple):
         """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
         return self.reads_from(database) or overlap(self.writes, [database + BELOW])
 
-    def affected_by(self, span: Span, *, is_source: bool) -> Span:
+    def affected_by(self, span: MarkedSpan, *, is_source: bool) -> MarkedSpan:
         """The times of the windows that a change affects. A run finds the earlier windows that a line reaches."""
         last = min(ALL_TIMES.last, span.last + self.reach.longest_gap) if is_source else span.last
         return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)

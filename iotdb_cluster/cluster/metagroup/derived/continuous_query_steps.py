@@ -22,7 +22,7 @@ from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.dates.clock_changes import RecordedRules
 from iotdb_cluster.types.patterns import Pattern
 
@@ -115,7 +115,7 @@ class LossesCleared(NamedTuple):
 
 class PointsChanged(NamedTuple):
     database: str
-    spans: tuple[Span, ...]
+    spans: tuple[MarkedSpan, ...]
 
     def encode(self) -> bytes:
         return _POINTS_CHANGED + text(self.database) + encode_spans(self.spans)
@@ -127,7 +127,7 @@ class RunNotes(NamedTuple):
     time: int = 0
     losses: tuple[Loss, ...] = ()
     reopened: tuple[Reopened, ...] = ()
-    gaps: tuple[Span, ...] = ()
+    gaps: tuple[MarkedSpan, ...] = ()
 
     def encode(self) -> bytes:
         lists = each(self.losses, Loss.encode) + each(self.reopened, Reopened.encode) + encode_spans(self.gaps)

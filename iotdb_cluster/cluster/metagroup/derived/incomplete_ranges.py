@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated
 
-from iotdb_cluster.types.backlog import Span, subtracted, within
+from iotdb_cluster.types.backlog import MarkedSpan, subtracted, within
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
 
@@ -34,8 +34,8 @@ class SeriesTimes:
     """True if a DELETE has mended this range, and false if a merge has refilled it."""
 
     @property
-    def span(self) -> Span:
-        return Span(self.first, self.last)
+    def span(self) -> MarkedSpan:
+        return MarkedSpan(self.first, self.last)
 
     @cached_property
     def parsed(self) -> Pattern:
@@ -72,12 +72,12 @@ class IncompleteRecord:
 
         return replace(self, database=database, ranges=moved(self.ranges), mended=moved(self.mended))
 
-    def spans_of(self, series: str) -> list[Span]:
+    def spans_of(self, series: str) -> list[MarkedSpan]:
         """The times at which a series is still incomplete."""
         spans = [one.span for one in self.ranges if one.parsed.matches(series)]
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
-    def near(self, times: Span) -> "IncompleteRecord":
+    def near(self, times: MarkedSpan) -> "IncompleteRecord":
         """Only the ranges that touch some times."""
         return replace(self, ranges=tuple(one for one in self.ranges if within([one.span], times)))
 

@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.payloads.backlogs import SpanRecord, encode_backlog,
 from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span, joined
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan, joined
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
@@ -77,9 +77,9 @@ class Link(NamedTuple):
     target_id: bytes = b""
     checkpoint: int = 0
     """The target has stored this checkpoint, or the next one. Otherwise one side has gone back in time."""
-    unconfirmed: tuple[Span, ...] = ()
+    unconfirmed: tuple[MarkedSpan, ...] = ()
     """The times that were finished since that checkpoint."""
-    protected_ranges: tuple[Span, ...] = (ALL_TIMES,)
+    protected_ranges: tuple[MarkedSpan, ...] = (ALL_TIMES,)
     """At these times the centre may have points that the edge never had. So no delete is carried there."""
     is_adopted: bool = False
     """True if its values at those times may be newer than the edge's. `Pipe.protection` is more exact."""
@@ -116,7 +116,7 @@ class Pipe(NamedTuple):
     losses: tuple[Loss, ...] = ()
     notes: PipeNotes = PipeNotes()
     """`encode` leaves them out, because its bytes are those of format 6."""
-    deletes: tuple[Span, ...] | None = None
+    deletes: tuple[MarkedSpan, ...] | None = None
     """What the pending DELETEs have named, and the dropped series. None until the first of these in format 9."""
 
     @property
@@ -124,7 +124,7 @@ class Pipe(NamedTuple):
         return self.options.name
 
     @property
-    def pending(self) -> tuple[Span, ...]:
+    def pending(self) -> tuple[MarkedSpan, ...]:
         return *self.changes.taken, *self.changes.waiting, *self.checks.taken, *self.checks.waiting
 
     @property
@@ -147,7 +147,7 @@ class Pipe(NamedTuple):
             return frozenset(rules)
         return self.held_devices.intersection(rules)
 
-    def with_deletes(self, spans: Sequence[Span]) -> "Pipe":
+    def with_deletes(self, spans: Sequence[MarkedSpan]) -> "Pipe":
         """The DELETEs that were pending before format 9 may have been joined, so they do not count as exact."""
         if not spans:
             return self

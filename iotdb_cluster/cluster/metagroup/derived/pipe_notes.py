@@ -7,7 +7,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.pipes import encode_expired, read_expired
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.series_ranges import SeriesRanges
@@ -23,7 +23,7 @@ _TYPES: dict[int, DataType | LogicalType] = {int(kind): kind for kinds in (DataT
 class Protection(NamedTuple):
     """What the pipe must not overwrite, because the centre had it when the pipe was created or adopted."""
 
-    uncompared: tuple[Span, ...] = ()
+    uncompared: tuple[MarkedSpan, ...] = ()
     """The sides were not compared at these times since then. So all values are protected there."""
     values: SeriesRanges = SeriesRanges()
     """Where the comparison has found other values at the centre."""

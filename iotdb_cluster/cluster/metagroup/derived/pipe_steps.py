@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_file_loss, encode_spans, read_file_loss, read_spans
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.lost_files import FileLoss
@@ -55,11 +55,11 @@ class PipeAdvanced(NamedTuple):
     """The sender has finished some taken times. The step also renews its lease, unless it `releases` it."""
 
     id: StepId
-    sent: tuple[Span, ...] = ()
+    sent: tuple[MarkedSpan, ...] = ()
     """Of the pipe's `changes`."""
-    checked: tuple[Span, ...] = ()
+    checked: tuple[MarkedSpan, ...] = ()
     """Of its `checks`."""
-    without_surplus: tuple[Span, ...] = ()
+    without_surplus: tuple[MarkedSpan, ...] = ()
     """At these times, the centre has no point that the edge lacks. With a pattern, that is about dropped series."""
     losses: tuple[Loss, ...] = ()
     left_out: str = ""

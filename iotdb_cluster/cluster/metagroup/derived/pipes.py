@@ -28,7 +28,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
-from iotdb_cluster.types.backlog import ALL_TIMES, Span, SpanKind, joined, subtracted, within
+from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -185,7 +185,7 @@ class Pipes:
 
     def with_incomplete(self, record: IncompleteRecord) -> "Pipes":
         """The centres may have the only copy of the points that a merged backup lacked."""
-        spans = [Span.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
+        spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
         return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
@@ -264,8 +264,8 @@ def _losses_by_expiry(pipe: Pipe, step: ExpiryAllowed, before: Mapping[str, int]
     # A device may have a rule of its own only while it is held. Without notes, the outcome is that of format 6.
     rules = {*allowed} if pipe.notes == PipeNotes() else {*allowed, *before, *pipe.held_devices}
 
-    def cuts_of(rules: Iterable[str]) -> list[Span]:
-        ranges = {Span(expired_for(rule, before) + 1, expired_for(rule, allowed)) for rule in rules}
+    def cuts_of(rules: Iterable[str]) -> list[MarkedSpan]:
+        ranges = {MarkedSpan(expired_for(rule, before) + 1, expired_for(rule, allowed)) for rule in rules}
         return sorted(cut for cut in ranges if cut.first <= cut.last)
 
     pending = (ALL_TIMES,) if step.pipe_wait is PipeWait.ENDS_WITHOUT_REPORT else pipe.pending
@@ -297,7 +297,7 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
             delivered_ms = taken_at_ms
     # The sender names the times, but the patterns come from the data groups alone. So their size is bounded.
     finished = [part for done in step.sent for part in within(pipe.changes.taken, done) if part.deleted == done.deleted]
-    finished += [Span(done.first, done.last) for done in step.checked]
+    finished += [MarkedSpan(done.first, done.last) for done in step.checked]
     link = pipe.link._replace(
         unconfirmed=joined([*pipe.link.unconfirmed, *finished]),
         protected_ranges=joined(subtracted(pipe.link.protected_ranges, step.without_surplus)),
@@ -339,7 +339,7 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
     return pipe._replace(changes=changes._replace(round=changes.round + 1), checks=checks, link=link)
 
 
-def _protecting(pipe: Pipe, spans: Sequence[Span]) -> Pipe:
+def _protecting(pipe: Pipe, spans: Sequence[MarkedSpan]) -> Pipe:
     """Adopt the target again, but only at these times. The new round makes a sender begin anew with that knowledge."""
     protection = pipe.protection._replace(uncompared=joined([*pipe.protection.uncompared, *spans]))
     return pipe._replace(

@@ -15,7 +15,7 @@ import numpy as np
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once
-from iotdb_cluster.server.query.functions.cells import CellRuns, Cells, TimeRange
+from iotdb_cluster.server.query.functions.cells import CellRuns, Cells, QueryRange
 from iotdb_cluster.server.query.functions.held_values import AFTER, BEFORE, HeldValues, PointRefused
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
@@ -60,7 +60,7 @@ class WeightedCall(NamedTuple):
 class WeightedAggregator:
     """Computes the time-weighted aggregates of one query."""
 
-    def __init__(self, sources: Sources, within: TimeRange, *, is_left_open: bool) -> None:
+    def __init__(self, sources: Sources, within: QueryRange, *, is_left_open: bool) -> None:
         self._sources = sources
         self._within = within
         self._is_left_open = is_left_open

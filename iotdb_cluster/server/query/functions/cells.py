@@ -18,7 +18,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 Amounts = NDArray[np.float64]
 
 
-class TimeRange(NamedTuple):
+class QueryRange(NamedTuple):
     """The range of a query. It has the points from `first` to `last`, and the time from `start` to `end`.
 
     `time < 10` and `time <= 10` both end at 10. They differ only in the point at that time.
@@ -35,7 +35,7 @@ class TimeRange(NamedTuple):
     def is_empty(self) -> bool:
         return self.start > self.end or self.first > self.last + 1
 
-    def until(self, time: int) -> "TimeRange":
+    def until(self, time: int) -> "QueryRange":
         """The part up to a time. It leaves room for the border after its last point."""
         time = min(time, GREATEST_TIME - 2)
         return self._replace(last=min(self.last, time), end=min(self.end, time))
@@ -48,7 +48,7 @@ class Cells:
     So a point on an edge lies in one of the two cells there, as the query says.
     """
 
-    def __init__(self, windows: Groups, within: TimeRange, *, is_left_open: bool) -> None:
+    def __init__(self, windows: Groups, within: QueryRange, *, is_left_open: bool) -> None:
         starts = windows.starts[windows.starts <= within.last + 1]
         stops = np.minimum(windows.lasts[: len(starts)], within.last + 1) + 1
         borders = np.union1d(starts, stops)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.server.query.functions.cells import TimeRange
+from iotdb_cluster.server.query.functions.cells import QueryRange
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.weighted import holding_of, weighted_calls
 from iotdb_cluster.server.query.plan.scopes import Scope
@@ -51,7 +51,7 @@ def check_clauses(query: Query) -> None:
         )
 
 
-def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> TimeRange:
+def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> QueryRange:
     """The range that WHERE describes. Raises 401 if it is none."""
     pushed, residual = scope.pushed
     if residual is not None:
@@ -63,7 +63,7 @@ def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> Tim
             first, start = max(first, time + (op is CompareOp.GT)), max(start, time)
         if op in (CompareOp.LT, CompareOp.LTEQ, CompareOp.EQ):
             last, end = min(last, time - (op is CompareOp.LT)), min(end, time)
-    return TimeRange(first, last, start, end, has_end=has_windows or end != GREATEST_TIME)
+    return QueryRange(first, last, start, end, has_end=has_windows or end != GREATEST_TIME)
 
 
 def _comparisons(condition: Predicate | None) -> Iterator[tuple[CompareOp, int]]:

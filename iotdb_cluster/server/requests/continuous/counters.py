@@ -30,7 +30,7 @@ from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import ResultRules, Target
 from iotdb_cluster.server.requests.continuous.targets import names_of
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -92,7 +92,7 @@ class RunCounters:
             replace(target, cut=cuts[target.copy.path]) if target.copy.path in cuts else target for target in targets
         ]
 
-    async def distant_readings(self, targets: Sequence[Target]) -> list[Span]:
+    async def distant_readings(self, targets: Sequence[Target]) -> list[MarkedSpan]:
         """Find the next windows with a result after late readings, if the backlog may not reach them.
 
         Their results do not change. But a run has to see them, in order to report the rise that they now leave out.
@@ -105,7 +105,7 @@ class RunCounters:
         distant = [time for time in following.values() if time > self._start + rise_gap]
         if not distant:
             return []
-        return [Span(min(distant), max(distant))]
+        return [MarkedSpan(min(distant), max(distant))]
 
     def losses(self, cluster_format: int) -> Iterator[Loss]:
         """List what the run has assumed or could not know, after its last part, as far as the format can store it."""

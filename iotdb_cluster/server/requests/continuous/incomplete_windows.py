@@ -9,7 +9,7 @@ from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import Incomplete
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.types.backlog import Span, within
+from iotdb_cluster.types.backlog import MarkedSpan, within
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
@@ -31,7 +31,7 @@ class IncompleteWindows:
         self._known = known
         start = self._schedule.start_of(windows.start)
         end = self._schedule.end_of(max(windows.start, windows.stop - 1))
-        self._needed = Span(start - query.reach.longest_gap, end + query.reach.line_gap)
+        self._needed = MarkedSpan(start - query.reach.longest_gap, end + query.reach.line_gap)
         """The times of all points that count in these windows."""
 
     async def of(self, copies: Sequence[Copy], records: Sequence[IncompleteRecord]) -> dict[str, Incomplete]:
@@ -58,7 +58,7 @@ class IncompleteWindows:
                 found[copy.path] = Incomplete(windows, [(self._first_window(time + 1, 0), time) for time in times])
         return found
 
-    async def _reached_until(self, spans: Mapping[str, Sequence[Span]]) -> dict[tuple[str, int], int]:
+    async def _reached_until(self, spans: Mapping[str, Sequence[MarkedSpan]]) -> dict[tuple[str, int], int]:
         """For each source and each end of a span: the last time at which a window may begin that it affects.
 
         The value of a missing point would have held at most until the next one that is left.

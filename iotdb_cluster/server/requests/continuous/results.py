@@ -18,7 +18,7 @@ from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 
 NO_TIMES: Times = np.empty(0, TIME)
 NO_POINTS = Points(NO_TIMES, NO_TIMES)
@@ -102,7 +102,7 @@ class ResultRules:
         """True for the windows in which points were written since they were last computed."""
         return _within(times, self._late)
 
-    def deletes_of(self, copy: Copy) -> list[Span]:
+    def deletes_of(self, copy: Copy) -> list[MarkedSpan]:
         return [span for span in self._deletes if any(map(span.pattern.matches, copy.reads))]
 
     def first_cut_window(self, expired: int) -> int:
@@ -190,7 +190,7 @@ class ResultRules:
             is_history |= times > target.extent[0]
         return may_revive & (is_history | (times > target.cut))
 
-    def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[Span]) -> Times:
+    def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[MarkedSpan]) -> Times:
         """The frozen results whose windows have changed."""
         expired = target.expiry.of_sources
         is_cut = frozen >= self.first_cut_window(expired)
@@ -201,7 +201,7 @@ class ResultRules:
         has_deletes = is_cut & _within(frozen, self._in_windows(of_kept_points))
         return frozen[has_new_points | has_deletes]
 
-    def _in_windows(self, spans: Iterable[Span]) -> list[tuple[int, int]]:
+    def _in_windows(self, spans: Iterable[MarkedSpan]) -> list[tuple[int, int]]:
         """For each span, the range in which the windows that it touches begin."""
         return [(self._schedule.start_of(self._schedule.window_at(span.first)), span.last) for span in spans]
 

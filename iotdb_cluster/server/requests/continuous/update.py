@@ -39,7 +39,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -86,7 +86,7 @@ class WindowUpdate:
         """The first and the last lost window, by cause and source."""
         self._frozen_devices: set[str] = set()
         self._revived_devices: set[str] = set()
-        self._gaps: list[Span] = []
+        self._gaps: list[MarkedSpan] = []
         self.refused = RefusedResults(targets.known, query.waiting)
 
     async def compute(self, part: BoundPart) -> list[BoundPart]:
@@ -195,9 +195,9 @@ class WindowUpdate:
         before = min((await self._reader.last_times(sources, self._start)).values(), default=self._start)
         after = max((await self._reader.first_times(sources, self._end)).values(), default=self._end)
         if self._schedule.window_at(before) < self._windows.start - 1:
-            self._gaps.append(Span(before, self._start - 1))
+            self._gaps.append(MarkedSpan(before, self._start - 1))
         if self._schedule.window_at(after) > self._windows.stop:
-            self._gaps.append(Span(self._end, after))
+            self._gaps.append(MarkedSpan(self._end, after))
 
     async def _find_changed_lines(self, targets: Sequence[Target]) -> None:
         """If the first point from the start of the run on has changed, so has the line from the point before it."""
@@ -213,7 +213,7 @@ class WindowUpdate:
                 if window < self._start and self._rules.is_old(target, np.array([window]))[0]:
                     self._note(target, Decision(lost=np.array([window, self._start - 1])))
         if earliest < self._start:
-            self._gaps.append(Span(earliest, self._start - 1))
+            self._gaps.append(MarkedSpan(earliest, self._start - 1))
 
     # -- writing -----------------------------------------------------------------------------------------------------
 

@@ -15,7 +15,7 @@ import structlog
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.leftovers import DISPUTES_FILE
 from iotdb_cluster.storage.timeseries.parquet.manifest import decoding_json, whole_number
-from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disputes import Difference, Verdict
@@ -30,7 +30,7 @@ _VERDICTS = "verdicts"
 """No database has this name, because each one begins with `root`."""
 
 T = TypeVar("T")
-Spans = tuple[Span, ...]
+Spans = tuple[MarkedSpan, ...]
 
 
 class Disputes:
@@ -76,7 +76,7 @@ class Disputes:
         with self._lock:
             self.comparison_requests += 1
 
-    def add(self, database: str, spans: Iterable[Span]) -> None:
+    def add(self, database: str, spans: Iterable[MarkedSpan]) -> None:
         """The times are durable when this returns. Many spans are joined, so they may cover more."""
         with self._lock:
             after = {**self._spans, database: joined([*self._spans.get(database, ()), *spans])}
@@ -159,7 +159,7 @@ def _decoded(data: bytes) -> tuple[dict[str, Spans], dict[str, Verdict]]:
 
 
 def _spans_of(pairs: Any) -> Spans:
-    return joined(Span(whole_number(first), whole_number(last)) for first, last in pairs)
+    return joined(MarkedSpan(whole_number(first), whole_number(last)) for first, last in pairs)
 
 
 def _verdict_of(raw: Any) -> Verdict:

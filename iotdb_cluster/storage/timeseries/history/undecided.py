@@ -12,7 +12,7 @@ from threading import Lock
 import structlog
 
 from iotdb_cluster.errors import StorageFailure
-from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.periods import overlapping
@@ -30,7 +30,7 @@ class UndecidedNotes:
         self._directory = directory
         self._lock = Lock()
 
-    def add(self, database: str, spans: Iterable[Span], event: str) -> None:
+    def add(self, database: str, spans: Iterable[MarkedSpan], event: str) -> None:
         """`event` is a clause that says what has happened."""
         for span in spans:
             name = f"{self._key_of(database)}_{span.first}_{span.last}.txt"
@@ -43,11 +43,11 @@ class UndecidedNotes:
             with self._lock:
                 self._disk.write_durably(f"{UNDECIDED_DIRECTORY}/{name}", text.encode())
 
-    def remove(self, database: str, chosen: Span) -> None:
+    def remove(self, database: str, chosen: MarkedSpan) -> None:
         """A person has chosen a side for these times."""
         with self._lock:
             for note in _notes_on(self._disk):
-                span = Span(int(note["first"]), int(note["last"]))
+                span = MarkedSpan(int(note["first"]), int(note["last"]))
                 if note["key"] == self._key_of(database) and overlapping([span], [chosen]):
                     self._disk.remove(f"{UNDECIDED_DIRECTORY}/{note.string}")
 

@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
 )
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import LogIndex
@@ -118,6 +118,6 @@ def _after_loss(database: DatabaseContent, gone: Container[DataFile]) -> Databas
     lost = [file for file in database.files if file in gone]
     if not lost:
         return database
-    loss = FileLoss(lost[0].digest, joined(Span(file.min_time, file.max_time) for file in lost))
+    loss = FileLoss(lost[0].digest, joined(MarkedSpan(file.min_time, file.max_time) for file in lost))
     kept = tuple(file for file in database.files if file not in gone)
     return replace(database, files=kept, losses=(*database.losses, loss))

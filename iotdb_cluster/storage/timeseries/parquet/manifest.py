@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange, series_range
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, MarkedSpan
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
@@ -347,14 +347,15 @@ def _epoch(entry: list[Any]) -> Epoch:
 
 def _loss(digest: Any, spans: Any) -> FileLoss:
     return FileLoss(
-        bytes.fromhex(digest), tuple(Span(whole_number(first), whole_number(last)) for first, last in spans)
+        bytes.fromhex(digest), tuple(MarkedSpan(whole_number(first), whole_number(last)) for first, last in spans)
     )
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
     """The key `marks` holds both the changed ranges and the expired times of devices."""
     spans = [
-        tuple(Span(whole_number(a), whole_number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)
+        tuple(MarkedSpan(whole_number(a), whole_number(b), _text(path)) for a, b, path in each)
+        for each in (taken, waiting)
     ]
     return ChangedRanges(Backlog(whole_number(number), *spans)), DeviceExpiry(_path_times(expired))
 

@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, MarkedSpan
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import GREATEST_TIME
 
@@ -28,7 +28,7 @@ SUMS = ContinuousQuery(
     look_back=0,
     reads=(f"{PLANT}.**",),
     writes=("root.sums.**",),
-    backlog=Backlog(taken=(Span(10 * MINUTE_MS, GREATEST_TIME),)),
+    backlog=Backlog(taken=(MarkedSpan(10 * MINUTE_MS, GREATEST_TIME),)),
 )
 """It has computed the first ten minutes."""
 

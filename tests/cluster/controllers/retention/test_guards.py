@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, MarkedSpan
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from tests.apps.pipe.samples import OPTIONS
@@ -54,7 +54,7 @@ def test_nothing_that_a_query_reads_expires_while_changes_are_unreported():
         look_back=0,
         reads=(f"{PLANT}.**",),
         writes=("root.sums.press.bar",),
-        backlog=Backlog(taken=(Span(NOW_MS, GREATEST_TIME),)),
+        backlog=Backlog(taken=(MarkedSpan(NOW_MS, GREATEST_TIME),)),
     )
     state = replace(STATE, continuous_queries=ContinuousQueries((caught_up,)))
     assert LAST_EXPIRED == last_deleted(state, knows_changes=True)

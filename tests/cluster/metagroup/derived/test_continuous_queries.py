@@ -36,7 +36,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
-from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, MarkedSpan
 from iotdb_cluster.types.patterns import Pattern, overlap
 
 TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
@@ -58,20 +58,20 @@ def test_changed_ranges_cover_every_written_time(batches):
 
 
 def test_many_deletes_and_writes_stay_covered_and_apart():
-    spans = [Span(10 * at, 10 * at, f"root.a.d{at}" if at % 2 else "") for at in range(400)]
+    spans = [MarkedSpan(10 * at, 10 * at, f"root.a.d{at}" if at % 2 else "") for at in range(400)]
     found = Backlog().with_changes(spans).waiting
     assert SPANS_MAX == len(found)
     assert all(covers(found, time, deleted) for time, _, deleted in spans)
 
 
 def test_deletes_of_one_measurement_in_many_devices_spare_the_others():
-    found = Backlog().with_changes(Span(1, 2, f"root.a.d{at}.s") for at in range(100)).waiting
+    found = Backlog().with_changes(MarkedSpan(1, 2, f"root.a.d{at}.s") for at in range(100)).waiting
     assert all(covers(found, 1, f"root.a.d{at}.s") and not covers(found, 1, f"root.a.d{at}.t") for at in range(100))
 
 
 def test_one_late_row_does_not_mark_the_time_since():
     changes = ChangedRanges(Backlog(1)).after_rows(np.array([0, *range(10**9, 10**9 + 500)]))
-    assert (Span(0, 0), Span(10**9, 10**9 + 499)) == changes.backlog.waiting
+    assert (MarkedSpan(0, 0), MarkedSpan(10**9, 10**9 + 499)) == changes.backlog.waiting
 
 
 def test_a_repeated_or_late_step_has_no_effect():
@@ -79,23 +79,25 @@ def test_a_repeated_or_late_step_has_no_effect():
     continuous_queries = (
         ContinuousQueries((QUERY,))
         .after(step)
-        .after_changes(PointsChanged("root.a", (Span(50, 60),)), notes_late=False)
+        .after_changes(PointsChanged("root.a", (MarkedSpan(50, 60),)), notes_late=False)
     )
-    assert Backlog(1, (Span(100, ALL_TIMES.last),), (Span(40, 60),)) == continuous_queries.queries[0].backlog
+    assert (
+        Backlog(1, (MarkedSpan(100, ALL_TIMES.last),), (MarkedSpan(40, 60),)) == continuous_queries.queries[0].backlog
+    )
     assert (
         continuous_queries
         == continuous_queries.after(step)
         == continuous_queries.after(step._replace(round=1, created=4))
     )
     assert continuous_queries == continuous_queries.after_changes(
-        PointsChanged("root.other", (Span(1, 2),)), notes_late=True
+        PointsChanged("root.other", (MarkedSpan(1, 2),)), notes_late=True
     )
-    changes = ChangedRanges().after_take(0).after_change(Span(1, 2))
+    changes = ChangedRanges().after_take(0).after_change(MarkedSpan(1, 2))
     assert changes == changes.after_take(0)
 
 
 def test_a_snapshot_has_everything():
-    query = QUERY._replace(backlog=Backlog(3, (ALL_TIMES,), (Span(1, 2, "root.a.d"),)), error="why")
+    query = QUERY._replace(backlog=Backlog(3, (ALL_TIMES,), (MarkedSpan(1, 2, "root.a.d"),)), error="why")
     state = MetaState(
         continuous_queries=ContinuousQueries().after(RulesAdded((query,), (("root.a.**", 7),))),
         ttls=Ttls((("root.**", 5),)),
@@ -104,7 +106,7 @@ def test_a_snapshot_has_everything():
 
 
 LOSS = Loss("c", LossCause.LEFT_OUT, "root.a.d.s", 1, 2)
-NOTES = RunNotes(9, (LOSS,), (Reopened("root.b.d", 3, 8),), (Span(4, 5),))
+NOTES = RunNotes(9, (LOSS,), (Reopened("root.b.d", 3, 8),), (MarkedSpan(4, 5),))
 EXPIRY = ExpiryAllowed(
     GuardedExpiry("root.a", (("root.a.**", 5),), ("c",), 7), b"basis", (SeenQuery("c", 4, ANY_ROUND, 5),), (LOSS,)
 )
@@ -155,8 +157,8 @@ def test_deferred_windows_are_kept_in_entries_and_snapshots():
 def test_a_query_keeps_its_reach_and_a_change_of_a_source_covers_it():
     queries = ContinuousQueries((QUERY._replace(reach=Reach(max_gap=100, line_gap=40)),))
     assert queries == decode_state(encode_state(MetaState(continuous_queries=queries))).continuous_queries
-    for database, affected in (("root.a", Span(490, 600)), ("root.b", Span(490, 500))):
-        after = queries.after_changes(PointsChanged(database, (Span(500, 500),)), notes_late=True)
+    for database, affected in (("root.a", MarkedSpan(490, 600)), ("root.b", MarkedSpan(490, 500))):
+        after = queries.after_changes(PointsChanged(database, (MarkedSpan(500, 500),)), notes_late=True)
         assert (affected,) == after.queries[0].backlog.waiting
 
 

@@ -16,7 +16,7 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.types.backlog import NAMED_SPANS_MAX, Backlog, Span, SpanKind, joined, without_overlaps
+from iotdb_cluster.types.backlog import NAMED_SPANS_MAX, Backlog, MarkedSpan, SpanKind, joined, without_overlaps
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.plans import PlanKind
@@ -37,7 +37,7 @@ def knowing(record):
 
 
 def after_delete(queries, kind=SpanKind.EXACT_DELETE, pattern=SERIES):
-    return queries.after_changes(PointsChanged(DATABASE, (Span.of(kind, pattern, 10, 19),)), notes_late=True)
+    return queries.after_changes(PointsChanged(DATABASE, (MarkedSpan.of(kind, pattern, 10, 19),)), notes_late=True)
 
 
 def incomplete_times(queries):
@@ -50,7 +50,7 @@ def with_reopened(queries, *reopened):
 
 def test_only_an_exact_delete_of_the_series_mends_a_range():
     queries = knowing(LOST)
-    assert [Span(20, 29)] == incomplete_times(after_delete(queries))
+    assert [MarkedSpan(20, 29)] == incomplete_times(after_delete(queries))
     assert [RANGE.span] == incomplete_times(after_delete(queries, pattern="root.a.d.other"))
     assert [RANGE.span] == incomplete_times(after_delete(queries, SpanKind.SOME_DELETES))
 
@@ -103,7 +103,9 @@ def test_a_dropped_database_keeps_its_ranges_while_a_query_may_have_results_of_i
 
 
 def removed_at_centre(deletes, series):
-    return judge_surplus([*deletes, Span.of(SpanKind.EXACT_DELETE, "root.a.**", 0, 39)], series, Span(0, 39)).removed
+    return judge_surplus(
+        [*deletes, MarkedSpan.of(SpanKind.EXACT_DELETE, "root.a.**", 0, 39)], series, MarkedSpan(0, 39)
+    ).removed
 
 
 def test_a_pipe_carries_no_delete_of_the_points_that_a_merged_backup_lacked():
@@ -113,11 +115,13 @@ def test_a_pipe_carries_no_delete_of_the_points_that_a_merged_backup_lacked():
     story.state = replace(story.state, format=FORMAT_9, pipes=Pipes((pipe,)))
     step = IncompleteRangesChanged(RangesChanged(DATABASE, added=(MERGED,)))
     assert 200 == story.enter(Payload(EntryKind.CONTINUOUS_QUERY, step.encode()))
-    assert [Span(0, 9), Span(30, 39)] == removed_at_centre(story.state.pipes.named(pipe.name).deletes or (), SERIES)
+    assert [MarkedSpan(0, 9), MarkedSpan(30, 39)] == removed_at_centre(
+        story.state.pipes.named(pipe.name).deletes or (), SERIES
+    )
 
 
 def test_a_pipe_forgets_none_of_very_many_dropped_series():
     dropped = [f"root.a.d{number}.s" for number in range(NAMED_SPANS_MAX + 3)]
-    deletes = joined(Span.of(SpanKind.DROPPED_SERIES, series) for series in dropped)
+    deletes = joined(MarkedSpan.of(SpanKind.DROPPED_SERIES, series) for series in dropped)
     assert NAMED_SPANS_MAX == len(deletes)
     assert [] == [series for series in dropped if removed_at_centre(deletes, series)]

@@ -25,7 +25,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
 from iotdb_cluster.apps.standard_sql.engine.templates import call, has_only, qualified, without_parentheses
-from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TimeRange, first_time_from
+from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TimeBounds, first_time_from
 from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.precision import Precision
 
@@ -152,7 +152,7 @@ def number_in(node: exp.Expr) -> int | None:
 
 def _sampled_times(
     selection: Selection, conditions: list[exp.Expr], limit: RowLimit, slack_us: int, statement: Statement
-) -> TimeRange:
+) -> TimeBounds:
     """A range at one end that has enough rows which meet the conditions. It has all times if samples find too few."""
     table = selection.table
     names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
@@ -165,11 +165,11 @@ def _sampled_times(
         sample = _sample(RowScan(selection, columns, limit=replace(limit, count=size)), statement)
         if found := statement.evaluate(query, sample):
             edge_us = found[0][0]
-            micros = TimeRange(first=edge_us - slack_us) if limit.is_newest else TimeRange(last=edge_us + slack_us)
-            return TimeRange.of_micros(micros, table.precision)
+            micros = TimeBounds(first=edge_us - slack_us) if limit.is_newest else TimeBounds(last=edge_us + slack_us)
+            return TimeBounds.of_micros(micros, table.precision)
         if len(sample) < size:
             break
-    return TimeRange()
+    return TimeBounds()
 
 
 def _sample(scan: RowScan, statement: Statement) -> pa.Table:

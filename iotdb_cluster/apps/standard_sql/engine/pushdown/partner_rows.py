@@ -17,7 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.selection import Piece, Positi
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast
-from iotdb_cluster.apps.standard_sql.engine.times import TimeRange, joined_ranges
+from iotdb_cluster.apps.standard_sql.engine.times import TimeBounds, joined_ranges
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
@@ -58,7 +58,7 @@ def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table,
 
     pieces = []
     for micros, members in joined_ranges(firsts, lasts):
-        pieces.append(Piece(TimeRange.of_micros(micros, table.precision), _devices_with(keys, members, table)))
+        pieces.append(Piece(TimeBounds.of_micros(micros, table.precision), _devices_with(keys, members, table)))
     return selection.in_pieces(pieces)
 
 

@@ -24,12 +24,12 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, without_parentheses
-from iotdb_cluster.apps.standard_sql.engine.times import HOUR_US, SECOND_US, TimeRange, TimeRanges, union_of
+from iotdb_cluster.apps.standard_sql.engine.times import HOUR_US, SECOND_US, BoundsUnion, TimeBounds, union_of
 from iotdb_cluster.types.filters import CompareOp
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_NO_TIMES = TimeRange(1, 0)
-_ALL_TIMES: TimeRanges = (TimeRange(),)
+_NO_TIMES = TimeBounds(1, 0)
+_ALL_TIMES: BoundsUnion = (TimeBounds(),)
 _CONSTANTS_MAX_COUNT = 8
 """Each constant of a comparison may cost a search."""
 _SEARCHES_MAX_COUNT = 16
@@ -40,7 +40,7 @@ _PLAIN_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[-
 _PLAIN_UNITS_US = {"SECOND": SECOND_US, "MINUTE": 60 * SECOND_US, "HOUR": HOUR_US}
 
 
-def exact_times(comparison: Comparison, table: Table, statement: Statement) -> TimeRange | None:
+def exact_times(comparison: Comparison, table: Table, statement: Statement) -> TimeBounds | None:
     """Exactly the times for which a comparison holds. None if it is no bound of the time, or an infinite one."""
     name = column_in(comparison.subject, table)
     if not table.is_time(name) or comparison.is_choice or CompareOp.NEQ in comparison.operators:
@@ -50,10 +50,10 @@ def exact_times(comparison: Comparison, table: Table, statement: Statement) -> T
     if name != TIME:
         return _range_of(comparison, _integers([each.copy() for each in comparison.constants], statement))
     micros = _range_of(comparison, _micros_of(comparison.constants, statement))
-    return micros and TimeRange.of_micros(micros, table.precision)
+    return micros and TimeBounds.of_micros(micros, table.precision)
 
 
-def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> TimeRanges:
+def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> BoundsUnion:
     """Ranges outside of which a condition cannot be true, or with `is_negated` cannot be false."""
     condition = without_parentheses(condition)
     if isinstance(condition, exp.Not):
@@ -88,7 +88,7 @@ def _count_searches(condition: exp.Expr, table: Table) -> int:
     return sum(any(column_in(each, table) == TIME for each in subject.find_all(exp.Column)) for subject in subjects)
 
 
-def _combined(parts: Sequence[TimeRanges], *, is_choice: bool) -> TimeRanges:
+def _combined(parts: Sequence[BoundsUnion], *, is_choice: bool) -> BoundsUnion:
     if is_choice:
         return union_of([times for part in parts for times in part])
     common = _ALL_TIMES
@@ -116,47 +116,49 @@ def _may_be_null(constant: exp.Expr, statement: Statement) -> bool:
     return not truth_of(exp.NullSafeNEQ(this=exp.paren(constant), expression=exp.Null()), statement)
 
 
-def _between_extremes(choice: Comparison, table: Table, statement: Statement) -> TimeRanges:
+def _between_extremes(choice: Comparison, table: Table, statement: Statement) -> BoundsUnion:
     """A long list after IN gives one range."""
     micros = _micros_of(choice.constants, statement) if column_in(choice.subject, table) == TIME else None
-    return _ALL_TIMES if micros is None else [TimeRange.of_micros(TimeRange(min(micros), max(micros)), table.precision)]
+    return (
+        _ALL_TIMES if micros is None else [TimeBounds.of_micros(TimeBounds(min(micros), max(micros)), table.precision)]
+    )
 
 
-def _times_of(comparison: Comparison, table: Table, statement: Statement) -> TimeRange:
+def _times_of(comparison: Comparison, table: Table, statement: Statement) -> TimeBounds:
     """For a comparison with one constant."""
     if (exact := exact_times(comparison, table, statement)) is not None:
         return exact
     subject, (operator,), (constant,), _ = comparison
     trend = None if operator is CompareOp.NEQ else trend_of(subject, table, statement)
     if trend is None:
-        return TimeRange()
-    micros = TimeRange()
+        return TimeBounds()
+    micros = TimeBounds()
     for bound in (CompareOp.GTEQ, CompareOp.LTEQ) if operator is CompareOp.EQ else (operator,):
         holds_late = (bound in (CompareOp.GT, CompareOp.GTEQ)) != trend.is_falling
         micros &= search_times(compared(subject, bound, constant), trend, statement, holds_late=holds_late)
-    return TimeRange.of_micros(micros, table.precision)
+    return TimeBounds.of_micros(micros, table.precision)
 
 
-def _range_of(comparison: Comparison, numbers: Sequence[int] | None) -> TimeRange | None:
+def _range_of(comparison: Comparison, numbers: Sequence[int] | None) -> TimeBounds | None:
     if numbers is None:
         return None
-    return reduce(and_, map(_compared, comparison.operators, numbers), TimeRange())
+    return reduce(and_, map(_compared, comparison.operators, numbers), TimeBounds())
 
 
-def _compared(operator: CompareOp, number: int) -> TimeRange:
+def _compared(operator: CompareOp, number: int) -> TimeBounds:
     match operator:
         case CompareOp.EQ:
-            return TimeRange(number, number)
+            return TimeBounds(number, number)
         case CompareOp.GT:
-            return TimeRange(first=number + 1)
+            return TimeBounds(first=number + 1)
         case CompareOp.GTEQ:
-            return TimeRange(first=number)
+            return TimeBounds(first=number)
         case CompareOp.LT:
-            return TimeRange(last=number - 1)
+            return TimeBounds(last=number - 1)
         case CompareOp.LTEQ:
-            return TimeRange(last=number)
+            return TimeBounds(last=number)
         case CompareOp.NEQ:
-            return TimeRange()
+            return TimeBounds()
 
 
 def _micros_of(constants: Sequence[exp.Expr], statement: Statement) -> Sequence[int] | None:

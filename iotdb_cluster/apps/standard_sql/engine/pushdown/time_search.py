@@ -14,7 +14,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import QUARTER_US, T
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
 from iotdb_cluster.apps.standard_sql.engine.templates import call, qualified
-from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US, TIMESTAMPTZ, TimeRange
+from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US, TIMESTAMPTZ, TimeBounds
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 
 _STEPS_US = (512 * DAY_US, DAY_US, HOUR_US // 12, SECOND_US)
@@ -23,17 +23,17 @@ _REACH_US = 200 * _STEPS_US[0]
 """The search covers 280 years on each side of 1970."""
 
 
-def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, holds_late: bool) -> TimeRange:
+def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, holds_late: bool) -> TimeBounds:
     """The microseconds outside of which a condition fails. It holds for late times, or else for early ones."""
     search = _Search(condition, statement, sign=1 if holds_late else -1)
     start = search.first_start()
     if start is None:
-        return TimeRange()
+        return TimeBounds()
     if trend.slack_us:
         earliest = start - trend.slack_us
         is_regular = min(search.sign * earliest, search.sign * start) >= REGULAR_SINCE_US
         start = search.first_quarter(earliest, start) if trend.is_aligned and is_regular else earliest
-    return TimeRange(first=start) if holds_late else TimeRange(last=-start - 1)
+    return TimeBounds(first=start) if holds_late else TimeBounds(last=-start - 1)
 
 
 class _Search:

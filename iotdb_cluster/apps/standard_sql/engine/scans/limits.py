@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
-from iotdb_cluster.apps.standard_sql.engine.times import TimeRange
+from iotdb_cluster.apps.standard_sql.engine.times import TimeBounds
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 
@@ -45,11 +45,11 @@ def blocks_within(
     while missing_count > 0 and (edge := _edge_of(selection, reader, is_newest=limit.is_newest)) is not None:
         start = edge - (edge - limit.origin) % limit.width
         if limit.is_newest:
-            part = TimeRange(start + limit.width - length, start + limit.width - 1)
-            rest = TimeRange(last=part.first - 1)
+            part = TimeBounds(start + limit.width - length, start + limit.width - 1)
+            rest = TimeBounds(last=part.first - 1)
         else:
-            part = TimeRange(start, start + length - 1)
-            rest = TimeRange(first=part.last + 1)
+            part = TimeBounds(start, start + length - 1)
+            rest = TimeBounds(first=part.last + 1)
         windows: set[int] = set()
         for block in read(selection.within(part)):
             if len(windows) < missing_count:
@@ -82,7 +82,7 @@ def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeRe
             yield part
             continue
         has_enough = counts >= limit.count
-        times = TimeRange(first=min(edges)) if limit.is_newest else TimeRange(last=max(edges))
+        times = TimeBounds(first=min(edges)) if limit.is_newest else TimeBounds(last=max(edges))
         yield replace(part, devices=part.devices[has_enough]).within(times)
         pending += [half for half in np.array_split(part.devices[~has_enough], 2) if len(half)]
 

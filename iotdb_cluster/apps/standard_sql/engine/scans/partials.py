@@ -14,7 +14,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.block_columns import KEY_TYPE,
 from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit, blocks_within, describe_limit
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Field
-from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TIMESTAMPTZ, TimeRange, first_time_from
+from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TIMESTAMPTZ, TimeBounds, first_time_from
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import LOW_BITS, Aggregation, Partial, PartialFunction
@@ -133,8 +133,8 @@ class PartialScan:
         if self.windows.depend_on_zone:
             # In earlier years, only whole seconds are the same in all zones.
             regular = first_time_from(REGULAR_SINCE_US, selection.table.precision)
-            yield from self._ask(reader, selection.within(TimeRange(last=regular - 1)), Windows(SECOND_US))
-            selection = selection.within(TimeRange(first=regular))
+            yield from self._ask(reader, selection.within(TimeBounds(last=regular - 1)), Windows(SECOND_US))
+            selection = selection.within(TimeBounds(first=regular))
         yield from self._ask(reader, selection, self.windows)
 
     def _ask(self, reader: NodeReader, selection: Selection, windows: Windows) -> Iterator[DeviceBlock]:

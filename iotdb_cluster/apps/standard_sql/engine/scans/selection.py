@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.times import TimeRange, TimeRanges
+from iotdb_cluster.apps.standard_sql.engine.times import BoundsUnion, TimeBounds
 from iotdb_cluster.types.devices import Condition, DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.paths import name_of
@@ -31,7 +31,7 @@ _SYMBOLS = {
 class Piece(NamedTuple):
     """A range of time, and the devices that are needed in it."""
 
-    times: TimeRange
+    times: TimeBounds
     devices: Positions
 
 
@@ -41,19 +41,19 @@ class Selection:
 
     table: Table
     devices: Positions
-    times: TimeRange
+    times: TimeBounds
     condition: Condition = ()
     pieces: tuple[Piece, ...] = ()
     """If there are any, only their rows are needed. Their times ascend, and do not overlap."""
 
     @classmethod
     def of_all(cls, table: Table) -> "Selection":
-        return cls(table, np.arange(len(table.devices)), TimeRange())
+        return cls(table, np.arange(len(table.devices)), TimeBounds())
 
-    def within(self, times: TimeRange) -> "Selection":
+    def within(self, times: TimeBounds) -> "Selection":
         return replace(self, times=self.times & times)
 
-    def within_any(self, ranges: TimeRanges) -> "Selection":
+    def within_any(self, ranges: BoundsUnion) -> "Selection":
         if len(ranges) == 1:
             return self.within(ranges[0])
         return self.in_pieces([Piece(times, self.devices) for times in ranges])
@@ -63,9 +63,9 @@ class Selection:
         parts = [part._in(piece) for part in self.parts() for piece in pieces]
         kept = tuple(Piece(part.times, part.devices) for part in parts if not part.is_empty)
         if not kept:
-            return replace(self, times=TimeRange(1, 0), pieces=())
+            return replace(self, times=TimeBounds(1, 0), pieces=())
         devices = np.unique(np.concatenate([piece.devices for piece in kept]))
-        times = TimeRange(kept[0].times.first, kept[-1].times.last)
+        times = TimeBounds(kept[0].times.first, kept[-1].times.last)
         return replace(self, devices=devices, times=times, pieces=kept if len(kept) > 1 else ())
 
     def parts(self) -> list["Selection"]:
