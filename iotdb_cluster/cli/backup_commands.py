@@ -37,7 +37,6 @@ from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.devices import STRONG_READS
@@ -46,6 +45,7 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.spans import Span
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[

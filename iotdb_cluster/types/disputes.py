@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.periods import Checksum, SpanLike, overlapping, overlapping_sets
+from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import MarkedSpan, SpanLike, joined, overlapping, overlapping_sets
 
 UNDECIDED_DIRECTORY = "damaged/undecided"
 """It has a node's notes on disputes that may have lost a side before a person chose one."""

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
+from iotdb_cluster.types.spans import MarkedSpan
 
 
 class FileLoss(NamedTuple):

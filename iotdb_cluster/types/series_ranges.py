@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted, within
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, SeriesKey
+from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted, within
 
 RANGES_MAX = 1_024
 _PATHS_MAX_BYTES = 128 * RANGES_MAX

@@ -12,8 +12,8 @@ from iotdb_cluster.apps.pipe.copier import Copier
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import IncompleteRecord
 from iotdb_cluster.errors import StatusCode, TooManySeries
 from iotdb_cluster.server.requests.continuous.refused_results import RefusedResults
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.lost_files import lose_files, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.lost_files import lose_files, report_refill
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
 

@@ -7,7 +7,7 @@ import pytest
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.writes import Writes
-from iotdb_cluster.types import backlog
+from iotdb_cluster.types import spans
 from iotdb_cluster.types.formats import FORMAT_8
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
@@ -73,8 +73,8 @@ def test_the_centre_keeps_its_own_points_of_a_series_that_only_the_wider_pattern
 
 
 def test_deletes_beyond_the_limit_are_listed_instead_of_carried(monkeypatch):
-    monkeypatch.setattr(backlog, "SPANS_MAX", 2)
-    monkeypatch.setattr(backlog, "NAMED_SPANS_MAX", 2)
+    monkeypatch.setattr(spans, "SPANS_MAX", 2)
+    monkeypatch.setattr(spans, "NAMED_SPANS_MAX", 2)
     sites = replicated(["press.bar"], [10, 20, 30, 40, 50])
     sites.centre.put("press.bar", [45])
     for time in (10, 20, 30, 40, 50):

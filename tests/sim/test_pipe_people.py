@@ -14,8 +14,8 @@ from iotdb_cluster.apps.pipe import verification
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.gaps import Gaps
 from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.pipes import PipeRefused
+from iotdb_cluster.types.spans import ALL_TIMES
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.two_sites import TwoSites, saved_points
 

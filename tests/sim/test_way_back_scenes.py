@@ -14,9 +14,9 @@ from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.transfer import copy_limit
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.errors import Busy, DiskNearlyFull
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.test_archive_scenes import DEVICE, IN_MEMORY, AbsenceScene, small_logs  # noqa: F401
 
 pytestmark = pytest.mark.slow

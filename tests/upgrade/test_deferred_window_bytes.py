@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.reader import read_all
-from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan
 
 
 def test_the_step():

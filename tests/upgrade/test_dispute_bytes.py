@@ -21,9 +21,9 @@ from iotdb_cluster.protocol.payloads.disputes import (
 from iotdb_cluster.protocol.payloads.periods import DisputedRange, OfferHead, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import Difference, Verdict
 from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 
 MESSAGES = {

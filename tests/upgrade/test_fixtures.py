@@ -15,8 +15,8 @@ from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
-from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.spans import MarkedSpan, SpanKind
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
 from tests.sim.cluster.backup_calls import BackupCalls

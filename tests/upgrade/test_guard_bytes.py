@@ -23,9 +23,9 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, text
-from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, NamedSeries
+from iotdb_cluster.types.spans import MarkedSpan, SpanKind
 from tests.apps.pipe.samples import OPTIONS
 
 QUERY = ContinuousQuery("q", "text", "root", b"", "Z", 5, 0, (), ())

@@ -6,8 +6,9 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
+from iotdb_cluster.types.spans import MarkedSpan
 
 LOSS = FileLoss(b"\xab\xcd", (MarkedSpan(-1, 2),))
 LOSS_BYTES = bytes.fromhex("00000002 abcd 00000001 ffffffffffffffff 0000000000000002 00000000")

@@ -26,10 +26,10 @@ from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import block
 

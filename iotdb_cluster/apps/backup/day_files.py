@@ -26,11 +26,11 @@ from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
 from iotdb_cluster.storage.columns.widening import with_moved_values
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import former_types, wider_types
 
 _EPOCH = date(1970, 1, 1)

@@ -25,12 +25,12 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, native
 from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.widening import widening_advice
 

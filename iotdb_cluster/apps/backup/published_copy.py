@@ -25,8 +25,8 @@ from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR,
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.apps.backup.published_devices import PublishedDevice
 from iotdb_cluster.apps.backup.published_periods import PublishedPeriod, PublishedPeriods
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.spans import Span
 
 RECORDS = ".published"
 DAY_FILE = "data.parquet"

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.apps.backup.parts import Part
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.spans import Span
 
 
 class PublishedDevice(NamedTuple):

@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from iotdb_cluster.apps.backup.parts import Part
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
-from iotdb_cluster.types.periods import Checksum, pair_up, sum_of
+from iotdb_cluster.types.periods import Checksum, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, pair_up
 
 
 class PublishedPeriod(NamedTuple):

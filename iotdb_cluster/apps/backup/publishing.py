@@ -36,13 +36,14 @@ from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without, times_within
+from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span, spans_without
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""

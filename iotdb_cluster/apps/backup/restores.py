@@ -26,13 +26,13 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChan
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.slots.placement import ALL_GROUPS
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 

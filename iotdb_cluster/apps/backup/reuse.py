@@ -19,7 +19,8 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, pair_up
+from iotdb_cluster.types.periods import Checksum, PeriodSummary
+from iotdb_cluster.types.spans import Pair, pair_up
 
 _LARGER_MAX = 2
 """Files are not kept if they are so many times larger than the replica's. Most of their points are then deleted."""

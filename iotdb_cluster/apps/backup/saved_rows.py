@@ -10,13 +10,13 @@ from iotdb_cluster.apps.backup.rows import final_rows, overlapping
 from iotdb_cluster.apps.backup.saved_files import FILES
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import as_copy
 
 SERIES_PER_CALL = 1_000

@@ -20,7 +20,7 @@ from iotdb_cluster.protocol.payloads.periods import decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId, address_text
-from iotdb_cluster.types.periods import overlapping_sets
+from iotdb_cluster.types.spans import overlapping_sets
 
 R = TypeVar("R")
 

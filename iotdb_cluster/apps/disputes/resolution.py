@@ -11,7 +11,7 @@ from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas, disputes_in
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.payloads.disputes import Action, DisputeListing, DisputeRequest, ListedReplica
-from iotdb_cluster.types.periods import SpanLike, overlapping
+from iotdb_cluster.types.spans import SpanLike, overlapping
 
 POLL_S = 1.0
 

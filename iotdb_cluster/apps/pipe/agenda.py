@@ -8,7 +8,7 @@ from typing import NamedTuple
 from iotdb_cluster.apps.pipe.pieces import Piece
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.types.backlog import MarkedSpan, subtracted
+from iotdb_cluster.types.spans import MarkedSpan, subtracted
 
 
 class Work(Enum):

@@ -17,10 +17,10 @@ from iotdb_cluster.apps.pipe.pieces import Piece, Selection
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.storage.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.backlog import MarkedSpan, subtracted
 from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan, subtracted
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""

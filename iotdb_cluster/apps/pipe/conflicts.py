@@ -7,10 +7,10 @@ from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import has_other_labels, labels_of, series_text, with_labels
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.protocol.payloads.pipes import schema_digest
-from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeSchema, SeriesKey
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, joined, subtracted, within
 
 
 class Conflicts:

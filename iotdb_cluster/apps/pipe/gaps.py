@@ -6,9 +6,9 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.lease import PipeLease
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
-from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, subtracted
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, subtracted
 
 _TTL_RULES_MAX = 256
 """The notes follow so many times to live of the centre. The daily comparison covers the devices of the others."""

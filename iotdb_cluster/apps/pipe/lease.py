@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, Pipe, PipeOpt
 from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes, Protection
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, Resync, StepId
 from iotdb_cluster.errors import ChangeRunning, RequestError
-from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted
+from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted
 
 STEP_S = LEASE_MS / 3_000
 """The sender renews its lease, and records its progress, at least this often."""

@@ -13,11 +13,11 @@ from iotdb_cluster.client.internal_session import Route
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan
 
 _ROWS_MAX_BYTES = 16 * MIB
 """For the rows of a request before they are packed. Long strings that repeat themselves pack into next to nothing."""

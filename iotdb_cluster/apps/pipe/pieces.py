@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.pipes import DigestTable, RangeDigest, Scope, add_digests, times_of
+from iotdb_cluster.types.spans import MarkedSpan
 
 _ANY_LENGTH = 1 << 64
 _MOST_CHANGE = 8

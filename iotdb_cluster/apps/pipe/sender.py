@@ -30,10 +30,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe, Pip
 from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import NO_RECORD, PipeAccepted, Resync
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused, PipeSchema, Scope
 from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.status.jobs import safe_text
 
 log = structlog.get_logger()

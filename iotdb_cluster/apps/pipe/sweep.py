@@ -2,8 +2,8 @@
 
 from iotdb_cluster.apps.pipe.agenda import Outcome
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, Sweep
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.spans import MarkedSpan
 
 EVERY_MS = 86_400_000
 RECENT_MS = 2 * EVERY_MS

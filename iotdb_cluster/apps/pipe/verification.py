@@ -18,11 +18,11 @@ from iotdb_cluster.apps.pipe.schema_differences import (
     tag_key_conflicts,
 )
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, ExpiredTimes, PipeSchema, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan, joined
 
 WAIT_MAX_S = 120.0
 """How long to wait for a running sender, which may be about to deliver what seems to be missing."""

@@ -32,13 +32,13 @@ from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.store_history import PresentDatabase
-from iotdb_cluster.types.backlog import MarkedSpan, joined, subtracted
 from iotdb_cluster.types.disputes import Comparison, Difference
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node
-from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import Checksum, PeriodSummary, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan, Pair, joined, overlapping, pair_up, subtracted
 
 log = structlog.get_logger()
 

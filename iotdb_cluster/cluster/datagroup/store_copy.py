@@ -32,7 +32,8 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
-from iotdb_cluster.types.periods import Checksum, SpanLike, overlapping
+from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import SpanLike, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause
 

@@ -22,8 +22,9 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.periods import Checksum, Pair, PeriodSummary, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import Checksum, PeriodSummary, sum_of
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.spans import Pair, overlapping, pair_up
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RENEW_OFFER_BYTES = 64 * MIB

@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_o
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.types.formats import Feature
-from iotdb_cluster.types.periods import pair_up
+from iotdb_cluster.types.spans import pair_up
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -16,10 +16,10 @@ from iotdb_cluster.errors import FileDamaged, RequestError
 from iotdb_cluster.protocol.payloads.periods import Detail
 from iotdb_cluster.storage.timeseries.epochs import is_unchanged
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.lost_files import FileLoss
-from iotdb_cluster.types.periods import Pair, PeriodSummary, SpanLike, overlapping, pair_up, sum_of
+from iotdb_cluster.types.periods import PeriodSummary, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan, Pair, SpanLike, overlapping, pair_up
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 log = structlog.get_logger()

@@ -4,8 +4,7 @@ from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, may_share_points
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.backlog import MarkedSpan
-from iotdb_cluster.types.periods import SpanLike, overlapping
+from iotdb_cluster.types.spans import MarkedSpan, SpanLike, overlapping
 
 
 async def rebuild_from(helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile) -> Rebuild | None:

@@ -26,11 +26,11 @@ from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.identity import EntryId, Node
 from iotdb_cluster.types.periods import PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.snapshots import DataSnapshot
+from iotdb_cluster.types.spans import MarkedSpan
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 from iotdb_cluster.types.widening import NARROWER
 

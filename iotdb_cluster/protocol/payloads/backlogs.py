@@ -4,8 +4,9 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
+from iotdb_cluster.types.spans import MarkedSpan
 
 
 @dataclass(frozen=True)

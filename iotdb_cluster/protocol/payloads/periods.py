@@ -9,10 +9,10 @@ from typing import Annotated, TypeVar
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.records import read_record
-from iotdb_cluster.types.backlog import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.unknown_ranges import UnknownRange
 
 R = TypeVar("R")

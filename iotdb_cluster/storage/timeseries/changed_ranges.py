@@ -6,7 +6,8 @@ import numpy as np
 
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 
 _NEAR = 1_000
 """Times within this distance share a span, so that most single rows change nothing."""

@@ -8,9 +8,9 @@ change the record.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, spans_without
 
 EPOCHS_MAX = 8
 EPOCH_SPANS_MAX = 4

@@ -51,7 +51,6 @@ from iotdb_cluster.storage.timeseries.schema.templates import Measurements
 from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import MarkedSpan, SpanKind
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
@@ -79,6 +78,7 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.spans import MarkedSpan, SpanKind
 from iotdb_cluster.types.widening import former_types, with_watch
 
 

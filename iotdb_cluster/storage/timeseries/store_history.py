@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from, periods_of
 from iotdb_cluster.storage.timeseries.history.undecided import UndecidedNotes
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
@@ -22,6 +22,7 @@ from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RECENT_DELETIONS = 128

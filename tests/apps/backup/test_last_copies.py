@@ -6,9 +6,9 @@ from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, Part
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.spans import MarkedSpan
 
 LOSS = FileLoss(b"digest", (MarkedSpan(1, 9),))
 

@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import object_array
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.pipes import (
     Database,
@@ -27,6 +27,7 @@ from iotdb_cluster.types.pipes import (
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, LogicalType, Measurement
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 
 _GAPS = np.array([True, False, True, True, False])
 ROWS = DeviceRows(

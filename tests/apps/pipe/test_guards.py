@@ -18,9 +18,10 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, OutOfTtl
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.pipes.centre import _fenced_state
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan, within
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import Database, PipeRefused, Sender
 from iotdb_cluster.types.series_ranges import RANGES_MAX, SeriesRanges
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, within
 from tests.apps.pipe.samples import INCOMING, NOTES, OPTIONS, OUTGOING, ROWS, SOURCE, TARGET
 
 NEXT_STEP = StepId(OUTGOING.name, OUTGOING.lease_id, OUTGOING.changes.round)

@@ -14,11 +14,11 @@ from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.protocol.payloads.periods import DisputedTimes, PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.system.background_time import BackgroundTime
-from iotdb_cluster.types.backlog import SPANS_MAX, MarkedSpan
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import EntryId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.spans import SPANS_MAX, MarkedSpan
 from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY
 from tests.storage.timeseries.replicas import GROUP, SETTINGS, Source, copy

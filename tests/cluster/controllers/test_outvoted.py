@@ -14,12 +14,12 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.protocol.payloads.periods import PresentRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.cluster.controllers.test_history_checks import Member
 from tests.storage.timeseries.replicas import GROUP
 from tests.storage.timeseries.test_copies import DEVICES, day, rewrite_all

@@ -13,10 +13,10 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, ExpirePlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.replicas import GROUP, STAGED, Source, context_of

@@ -6,7 +6,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import Incom
 from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import RangesChanged, SeriesTimes
 from iotdb_cluster.server.services.backups import BackupService
 from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, set_aside
-from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.cluster.moving_scene import new_session
 
 

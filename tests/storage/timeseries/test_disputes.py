@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
-from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.disk import SimDisk
 
 MONDAY, FRIDAY = MarkedSpan(100, 199), MarkedSpan(500, 599)

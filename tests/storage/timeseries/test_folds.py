@@ -8,9 +8,9 @@ import pytest
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs import choice
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.periods import pair_up
 from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import pair_up
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import read_all, tablet

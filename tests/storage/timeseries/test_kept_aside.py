@@ -10,9 +10,9 @@ from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, St
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.parquet import aside
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.plans import SetStorageGroupPlan
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY
 from tests.storage.timeseries.content_hash import content_hash

@@ -16,7 +16,6 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten, check_whole
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from iotdb_cluster.types.periods import Checksum
@@ -30,6 +29,7 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.storage.timeseries.aged import settle, write_rows
 from tests.storage.timeseries.conftest import DIRECTORY, Bench, run
 from tests.storage.timeseries.ordered import (

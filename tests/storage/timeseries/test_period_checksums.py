@@ -13,10 +13,11 @@ from iotdb_cluster.storage.timeseries.history.settling import SettledPeriods
 from iotdb_cluster.storage.timeseries.jobs import visible_files
 from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_blocks
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.periods import PeriodSummary, pair_up, sum_of
+from iotdb_cluster.types.periods import PeriodSummary, sum_of
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, ExpirePlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import pair_up
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.test_copies import DEVICES, SCHEMA, day, replica
 from tests.storage.timeseries.timeseries_disk import MemoryDisk

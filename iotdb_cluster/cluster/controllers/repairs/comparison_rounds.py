@@ -10,11 +10,10 @@ from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_wi
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disputes import Comparison, Verdict
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.spans import MarkedSpan, overlapping
 from iotdb_cluster.types.status.report import ComparisonReport, DifferenceReport
 
 log = structlog.get_logger()

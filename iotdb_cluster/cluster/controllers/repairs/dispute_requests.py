@@ -21,10 +21,9 @@ from iotdb_cluster.protocol.payloads.disputes import (
     ListedReplica,
     ValuePage,
 )
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.spans import MarkedSpan, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 

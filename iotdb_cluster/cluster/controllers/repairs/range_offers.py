@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex
-from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.spans import overlapping
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 log = structlog.get_logger()

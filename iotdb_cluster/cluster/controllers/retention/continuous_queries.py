@@ -37,10 +37,10 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import TakeChangesPlan
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 from iotdb_cluster.zone_rules import UPDATE_ADVICE
 
 log = structlog.get_logger()

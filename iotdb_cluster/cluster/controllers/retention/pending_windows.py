@@ -8,11 +8,11 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.dates.clock_changes import RecordedRules
 from iotdb_cluster.types.dates.recorded_zones import RecordedZone
 from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.zone_rules import zone_of_format_7
 
 _FAR_BEHIND_S = 86_400

@@ -8,11 +8,11 @@ from iotdb_cluster.cluster.controllers.retention.pending_windows import statemen
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ZoneRulesAdopted
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S, RecordedRules, differing_times
 from iotdb_cluster.types.dates.recorded_zones import changes_of, newest_rules
 from iotdb_cluster.types.dates.time_zones import has_rules
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.zone_rules import rules_version, zone_of_format_7
 
 

@@ -45,9 +45,9 @@ from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
-from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, SpanKind, within
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, within
 from iotdb_cluster.types.ttl_rules import expired_for
 
 REOPENED_MAX = 1_024

@@ -8,9 +8,10 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, text
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.dates.clock_changes import ClockChange, RecordedRules
 from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 
 PathTimes = tuple[tuple[str, int], ...]
 

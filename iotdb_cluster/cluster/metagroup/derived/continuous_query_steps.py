@@ -22,9 +22,9 @@ from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.dates.clock_changes import RecordedRules
 from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.spans import MarkedSpan
 
 RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
 """The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated
 
-from iotdb_cluster.types.backlog import MarkedSpan, subtracted, within
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
+from iotdb_cluster.types.spans import MarkedSpan, subtracted, within
 
 RANGES_MAX = 1_024
 """A record has at most so many ranges. Their author must widen them beforehand."""

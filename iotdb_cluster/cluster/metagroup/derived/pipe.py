@@ -11,10 +11,11 @@ from iotdb_cluster.protocol.payloads.backlogs import SpanRecord, encode_backlog,
 from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_record
-from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, MarkedSpan, joined
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, joined
 
 LEASE_MS = 45_000
 """A second sender may take over when the first one has made no step for so long."""

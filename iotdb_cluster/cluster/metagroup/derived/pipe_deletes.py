@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
 from iotdb_cluster.protocol.payloads.backlogs import SpanRecord
-from iotdb_cluster.types.backlog import MarkedSpan, SpanKind, subtracted, within, without_overlaps
+from iotdb_cluster.types.spans import MarkedSpan, SpanKind, subtracted, within, without_overlaps
 
 
 class DeleteVerdict(NamedTuple):

@@ -7,10 +7,10 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.pipes import encode_expired, read_expired
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.spans import MarkedSpan
 
 T = TypeVar("T")
 

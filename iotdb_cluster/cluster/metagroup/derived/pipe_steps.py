@@ -10,10 +10,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_file_loss, encode_spans, read_file_loss, read_spans
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.spans import MarkedSpan
 
 NO_RECORD = -1
 

@@ -28,9 +28,9 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
-from iotdb_cluster.types.backlog import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, subtracted, within
 from iotdb_cluster.types.ttl_rules import expired_for
 
 OUTGOING_MAX = 256

@@ -15,8 +15,8 @@ from iotdb_cluster.server.query.scan.reverse_scan import LastRow
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.filters import time_bounds
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.spans import Span
 
 _SCOPES_TOGETHER = 1_000
 """So many devices are measured at once. Calls to other nodes take a limited number of series."""

@@ -46,11 +46,11 @@ from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span
 
 MayRead = Callable[[str], bool] | None
 Require = Callable[[Iterable[str]], None]

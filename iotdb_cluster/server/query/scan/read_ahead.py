@@ -11,8 +11,8 @@ from iotdb_cluster.server.query.rows import Rows, empty_rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.whole_devices import Offers, read_whole_devices, rows_in
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.spans import Span
 
 
 class DeviceRead(NamedTuple):

@@ -15,9 +15,9 @@ from iotdb_cluster.server.query.predicates import (
 )
 from iotdb_cluster.server.query.scan.sources import LocalRows, RemoteRows, Sources, batch_rows
 from iotdb_cluster.server.query.selection import KnownSeries
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.spans import Span, spans_without
 
 SERIES_OF_A_CALL = 16
 """The most series in a call, if they can be read independently. Several calls use several cores of the other node."""

@@ -8,11 +8,11 @@ from typing import NamedTuple
 from iotdb_cluster.server.query.predicates import AllOf, Never, Predicate, TimeTest, ValueTest, tested_positions
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.filters import time_bounds
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
 from iotdb_cluster.types.filters import Compare, CompareOp
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, spans_without
 
 _MOST_TERMS = 16
 """An OR of ANDs is multiplied out, as long as that gives no more terms than this."""

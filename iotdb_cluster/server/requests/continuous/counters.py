@@ -30,9 +30,9 @@ from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import ResultRules, Target
 from iotdb_cluster.server.requests.continuous.targets import names_of
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan
 
 _CAUSES = {
     Assumption.RESTART: LossCause.RESTART_ASSUMED,

@@ -9,8 +9,8 @@ from iotdb_cluster.server.requests.continuous.reads import WindowReader
 from iotdb_cluster.server.requests.continuous.results import Incomplete
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
-from iotdb_cluster.types.backlog import MarkedSpan, within
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan, within
 
 
 class IncompleteWindows:

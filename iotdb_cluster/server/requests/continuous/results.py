@@ -18,7 +18,7 @@ from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.backlog import MarkedSpan
+from iotdb_cluster.types.spans import MarkedSpan
 
 NO_TIMES: Times = np.empty(0, TIME)
 NO_POINTS = Points(NO_TIMES, NO_TIMES)

@@ -28,11 +28,11 @@ from iotdb_cluster.server.requests.sessions import Login, Session
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
 
 log = structlog.get_logger()

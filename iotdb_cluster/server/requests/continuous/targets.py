@@ -16,10 +16,10 @@ from iotdb_cluster.server.requests.into.targets import Copy, columns_of, is_one_
 from iotdb_cluster.server.requests.widening import TypeChange
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.tree import Query
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import SOURCE, TAG, DataType, Properties, TimeseriesSchema
+from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.widening import former_types, type_for_both
 
 _NAMED_MAX = 3

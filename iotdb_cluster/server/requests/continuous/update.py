@@ -39,10 +39,10 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.spans import MarkedSpan
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
 """A write that is refused with one of these codes will be refused again, while other targets can be written."""

@@ -46,7 +46,6 @@ from iotdb_cluster.sql.continuous import (
 )
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.dates.recorded_zones import newest_rules
@@ -57,6 +56,7 @@ from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import ALL_TIMES
 
 USE_CQ = "USE_CQ"
 

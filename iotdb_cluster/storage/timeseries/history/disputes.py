@@ -15,12 +15,12 @@ import structlog
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.leftovers import DISPUTES_FILE
 from iotdb_cluster.storage.timeseries.parquet.manifest import decoding_json, whole_number
-from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disputes import Difference, Verdict
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import MarkedSpan, joined
 
 log = structlog.get_logger()
 

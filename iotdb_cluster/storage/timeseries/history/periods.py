@@ -11,7 +11,8 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import narrowed
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, deletion_json
-from iotdb_cluster.types.periods import Checksum, PeriodSummary, overlapping_sets
+from iotdb_cluster.types.periods import Checksum, PeriodSummary
+from iotdb_cluster.types.spans import overlapping_sets
 
 KEY_BYTES = 16
 

@@ -12,10 +12,9 @@ from threading import Lock
 import structlog
 
 from iotdb_cluster.errors import StorageFailure
-from iotdb_cluster.types.backlog import MarkedSpan
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
-from iotdb_cluster.types.periods import overlapping
+from iotdb_cluster.types.spans import MarkedSpan, overlapping
 
 log = structlog.get_logger()
 

@@ -21,12 +21,12 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
 )
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.backlog import MarkedSpan, joined
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.spans import MarkedSpan, joined
 
 
 def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:

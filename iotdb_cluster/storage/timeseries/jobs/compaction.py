@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved, prove_compaction
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns
+from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     Kind,
@@ -37,6 +37,7 @@ from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, survey
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.spans import Span
 
 _FOOTERS_BYTES = 64 << 20
 """The memory of the input files that stay open."""

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import is_sparse
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.spans import Span
 
 _MAPPED_BYTES = 2 << 20
 """What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""

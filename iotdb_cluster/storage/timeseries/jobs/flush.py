@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.epochs import Epoch, after_flush
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_flush
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import concerns, without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, PageFile, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
@@ -42,6 +42,7 @@ from iotdb_cluster.storage.timeseries.schema.file import (
     write_schema,
 )
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.spans import Span
 
 _COUNTED_FILES_MAX = 1_024
 """A flush counts the deleted rows of so many files of a database, if their indexes are cached. Surveys do the rest."""

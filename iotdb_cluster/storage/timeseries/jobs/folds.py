@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.spans import Span
 
 SWEEP_EVERY_FLUSHES = 168
 """With a flush each hour, that is a week. Flushes are counted in the manifest, so a restart delays no sweep."""

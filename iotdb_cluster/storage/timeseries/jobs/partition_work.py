@@ -14,7 +14,6 @@ from functools import cached_property
 from itertools import groupby, islice, takewhile
 
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy, IndexOf, span_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, load_of
@@ -22,6 +21,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.spans import Span
 
 _OLDER_FLUSH_FACTOR = 1.5
 """A flush joins a merge if it has at most this many times the cells of all newer ones in it."""

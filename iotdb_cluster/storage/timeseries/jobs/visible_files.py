@@ -21,7 +21,8 @@ from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_b
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
-from iotdb_cluster.types.periods import Checksum, overlapping_sets
+from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import overlapping_sets
 
 _FOOTERS_BYTES = 16 << 20
 """The memory of the files that stay open."""

@@ -14,15 +14,13 @@ from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, spans_without
 from iotdb_cluster.types.ttl_rules import rule_for
 
 NOTHING_DELETED = LEAST_TIME - 1
 
 DEVICES_BELOW = ".*.*"
 """After a path, it matches all series of the devices below that path, but not the path's own series."""
-
-Span = tuple[int, int]
-"""A first and a last time, both included."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,18 +102,6 @@ def spans_left(
     """
     gone = () if clean is None else ((d.since, d.until) for d in deletions if d.number > clean)
     return spans_without(gone, first, last)
-
-
-def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> list[Span]:
-    """The times from `first` to `last` outside of all given spans, as ascending spans."""
-    left: list[Span] = []
-    for since, until in sorted(gone):
-        if since > first and first <= last:
-            left.append((first, min(since - 1, last)))
-        first = max(first, until + 1)
-    if first <= last:
-        left.append((first, last))
-    return left
 
 
 def times_within(times: Times, spans: Sequence[Span]) -> Mask | None:

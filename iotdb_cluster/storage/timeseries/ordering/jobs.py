@@ -10,7 +10,6 @@ from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, tile_shapes
 from iotdb_cluster.storage.timeseries.ordering.loads import device_loads, time_slices
 from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
@@ -20,6 +19,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.spans import Span
 
 
 @dataclass(slots=True)

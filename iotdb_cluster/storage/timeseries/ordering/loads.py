@@ -7,11 +7,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, least_band_points
 from iotdb_cluster.storage.timeseries.parquet.format import Fill
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.spans import Span
 
 _CELLS_PER_SPARSE_POINT = 4
 """A decoded point of a sparse file has its row, its column and its time beside its value."""

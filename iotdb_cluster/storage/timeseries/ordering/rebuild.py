@@ -13,7 +13,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import prove_selection
 from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_without
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, TileShape
 from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
@@ -25,6 +25,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import write_data_file
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, Indexed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.spans import spans_without
 
 
 @dataclass(frozen=True, slots=True)

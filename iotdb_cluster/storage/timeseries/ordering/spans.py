@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.jobs.folds import IndexOf, span_of
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState, all_time, halves, load_of
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.spans import Span
 
 _SPAN_DAYS_MAX = 32
 """A span of several partitions is not longer, so that a slow plant does not wait for years."""

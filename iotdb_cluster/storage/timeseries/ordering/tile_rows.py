@@ -9,7 +9,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, even_runs
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span
 
 _HELD_PIECES = 16
 """About so many times `piece_cells` are in memory. With fewer, each input would be decoded more often."""

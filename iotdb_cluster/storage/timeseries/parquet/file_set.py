@@ -15,7 +15,7 @@ from operator import attrgetter
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import (
@@ -32,6 +32,7 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import (
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span
 
 _FIRST = attrgetter("first")
 

@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.series_range import SeriesRange, series_range
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
@@ -36,6 +36,7 @@ from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import check_database, check_pattern
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+from iotdb_cluster.types.spans import MarkedSpan
 
 MANIFEST_FILE = "manifest"
 MANIFEST_FORMAT = "iotdb-cluster manifest"

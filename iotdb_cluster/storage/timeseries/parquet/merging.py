@@ -7,8 +7,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.writer import row_groups
+from iotdb_cluster.types.spans import Span
 
 Key = tuple[str, int]
 """Device and time, by which rows are sorted."""

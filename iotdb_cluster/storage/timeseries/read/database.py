@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
-from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion, Span, spans_without
+from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, MemoryTable, SeriesMemory, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
@@ -16,6 +16,7 @@ from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.spans import Span, spans_without
 
 Indexed = tuple[DataFile, FileIndex]
 

@@ -15,7 +15,7 @@ from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -48,6 +48,7 @@ from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirector
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span
 
 Wanted = Callable[[], SeriesTable]
 """Tells which series a walk still looks for."""

@@ -10,11 +10,11 @@ from iotdb_cluster.storage.columns.filters import may_match
 from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
 from iotdb_cluster.storage.columns.values import Times, Value, Values, python_value
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.format import Part
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span
 
 
 @dataclass(frozen=True, slots=True)

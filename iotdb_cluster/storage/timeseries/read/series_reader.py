@@ -7,12 +7,12 @@ import numpy as np
 from iotdb_cluster.storage.columns.filters import fulfilled, is_time_range, time_bounds
 from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Values
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart, matching_spans, pieces_in_order
 from iotdb_cluster.storage.timeseries.read.series_segments import SeriesSegments, meets
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.spans import Span, spans_without
 
 BATCH_MAX_BYTES = 16 * 1024 * 1024
 """Limit on the values of one batch. It is below a quarter of the largest frame, so the rest of the frame fits, too."""

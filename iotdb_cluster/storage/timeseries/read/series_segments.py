@@ -8,7 +8,7 @@ from operator import itemgetter
 
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import Value
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import spans_left
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill, Part
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.read.widened_files import WideningReader
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import former_types
 
 Point = tuple[int, Value]

@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile
 from iotdb_cluster.storage.timeseries.summaries.silence import Piece, SilenceSearch, WantedPoints
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
+from iotdb_cluster.types.spans import Span, spans_without
 
 
 class Coverage:

@@ -5,7 +5,6 @@ from itertools import islice
 from math import inf
 from operator import attrgetter
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
@@ -13,6 +12,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.summaries.coverage import Coverage
 from iotdb_cluster.storage.timeseries.summaries.format import HOURS_MAX
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, spans_without
 
 _LEAST_SHARE = 8
 """A span is shortened for its hours to one in so many of its files. With fewer, their own hours are nearly as fast."""

@@ -11,9 +11,10 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.pending import drive
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.spans import MarkedSpan
 
 MINUTE_MS = 60_000
 PLANT = "root.plant"

@@ -14,9 +14,10 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.backlog import Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.apps.pipe.samples import OPTIONS
 from tests.cluster.controllers.retention.rig import SUMS
 

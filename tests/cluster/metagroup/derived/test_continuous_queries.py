@@ -36,8 +36,9 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
-from iotdb_cluster.types.backlog import ALL_TIMES, SPANS_MAX, Backlog, MarkedSpan
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.patterns import Pattern, overlap
+from iotdb_cluster.types.spans import ALL_TIMES, SPANS_MAX, MarkedSpan
 
 TIMES = st.integers(ALL_TIMES.first, ALL_TIMES.last)
 QUERY = ContinuousQuery("c", "text", "anna", b"id", "Z", 5, 10, ("root.a.**.s",), ("root.b.d.s",))

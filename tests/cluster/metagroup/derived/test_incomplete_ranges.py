@@ -16,10 +16,11 @@ from iotdb_cluster.cluster.metagroup.derived.incomplete_ranges import (
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipe_deletes import judge_surplus
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.types.backlog import NAMED_SPANS_MAX, Backlog, MarkedSpan, SpanKind, joined, without_overlaps
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_9
 from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.spans import NAMED_SPANS_MAX, MarkedSpan, SpanKind, joined, without_overlaps
 from tests.apps.pipe.samples import OPTIONS
 from tests.cluster.metagroup.story import Story, plan
 

@@ -12,11 +12,12 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
-from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without, times_within
+from iotdb_cluster.storage.timeseries.memory.deletions import times_within
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch
 from iotdb_cluster.storage.timeseries.summaries.format import as_values
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span, spans_without
 
 _SIZE_OF_A_BATCH = 4 * BATCH_RUNS
 

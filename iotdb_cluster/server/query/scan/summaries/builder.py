@@ -16,7 +16,6 @@ from iotdb_cluster.storage.columns.frames import last_of_equal
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
@@ -30,6 +29,7 @@ from iotdb_cluster.storage.timeseries.summaries.planning import hour_length, tim
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
 from iotdb_cluster.types.devices import PartialFunction
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span
 
 _TIMES = (PartialFunction.MIN_TIME, PartialFunction.MAX_TIME)
 _FUNCTIONS = {name: function for function, name in PARTIAL_NAMES.items() if name in HOUR_PARTIALS}

@@ -15,7 +15,6 @@ from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
-from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits
 from iotdb_cluster.storage.timeseries.read.page_reader import PageReader
 from iotdb_cluster.storage.timeseries.read.timeline import Stretch
@@ -23,6 +22,7 @@ from iotdb_cluster.storage.timeseries.summaries.format import as_integers
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.spans import Span
 
 
 @dataclass(frozen=True, slots=True)

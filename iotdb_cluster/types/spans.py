@@ -1,0 +1,232 @@
+"""Spans are time ranges that include their first and their last time. This module has their arithmetic.
+
+A `Span` is a plain pair, because readers make many. A `SpanLike` is any value with `first` and `last`. A `MarkedSpan`
+also says what has happened at its times. All functions are exact, except that `joined` may cover too much.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from itertools import pairwise
+from typing import Generic, NamedTuple, Protocol, TypeVar
+
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, path_above
+from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+SPANS_MAX = 64
+"""More spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
+
+NAMED_SPANS_MAX = 256
+"""So many exact deletes are kept besides, and as many dropped series."""
+
+
+Span = tuple[int, int]
+"""A first and a last time, both included."""
+
+
+def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> list[Span]:
+    """The times from `first` to `last` outside of all given spans, as ascending spans."""
+    left: list[Span] = []
+    for since, until in sorted(gone):
+        if since > first and first <= last:
+            left.append((first, min(since - 1, last)))
+        first = max(first, until + 1)
+    if first <= last:
+        left.append((first, last))
+    return left
+
+
+class SpanLike(Protocol):
+    """Anything with a first and a last time, both included, such as a period."""
+
+    @property
+    def first(self) -> int: ...
+
+    @property
+    def last(self) -> int: ...
+
+
+T = TypeVar("T")
+Own = TypeVar("Own", bound=SpanLike)
+Other = TypeVar("Other", bound=SpanLike)
+
+
+def overlapping_sets(
+    items: Iterable[T], times_of: Callable[[T], tuple[int, int]]
+) -> Iterator[tuple[int, int, list[T]]]:
+    """Divide items, which ascend by their first times, into as many sets as possible without a common time.
+
+    Each set comes with its first and last time.
+    """
+    members: list[T] = []
+    first, last = 0, 0
+    for item in items:
+        item_first, item_last = times_of(item)
+        if members and item_first > last:
+            yield first, last, members
+            members = []
+        if not members:
+            first, last = item_first, item_last
+        last = max(last, item_last)
+        members.append(item)
+    if members:
+        yield first, last, members
+
+
+@dataclass(frozen=True, slots=True)
+class Pair(Generic[Own, Other]):
+    """The periods of two replicas in a time range that divides none of them. One side may have no period there."""
+
+    first: int
+    last: int
+    own: tuple[Own, ...]
+    other: tuple[Other, ...]
+
+
+def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Other]]:
+    """The shortest time ranges that two replicas can compare, oldest first.
+
+    No job writes a file across the border of a partition, so a range hardly ever exceeds the longer partition.
+    """
+    both: list[SpanLike] = [*own, *other]
+    ascending = sorted(range(len(both)), key=lambda at: both[at].first)
+    for first, last, places in overlapping_sets(ascending, lambda at: (both[at].first, both[at].last)):
+        ours = tuple(own[at] for at in places if at < len(own))
+        theirs = tuple(other[at - len(own)] for at in places if at >= len(own))
+        yield Pair(first, last, ours, theirs)
+
+
+def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
+    """The ranges that overlap one of `others`. They must have no common time among themselves."""
+    return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]
+
+
+class SpanKind(Enum):
+    """What has happened at the times of a span. The values are stored, before the pattern."""
+
+    WRITE = "write"
+    SOME_DELETES = ""
+    """Some of these times and series were deleted. The pattern is that of a plan, so it matches all below it."""
+    EXACT_DELETE = "="
+    """All these times and series were deleted. It needs `Feature.EXACT_DELETES`, like the next one."""
+    DROPPED_SERIES = "-"
+    """These series were deleted themselves. Their results stay, and so do their points at the centre of a pipe."""
+
+
+class MarkedSpan(NamedTuple):
+    """A span that is marked as changed, lost or disputed. Lists of these are stored and sent, so `joined` bounds them.
+
+    After a delete, `deleted` has a kind and a pattern. Otherwise it is empty.
+    """
+
+    first: int
+    last: int
+    deleted: str = ""
+
+    @classmethod
+    def of(cls, kind: SpanKind, pattern: str, first: int = LEAST_TIME, last: int = GREATEST_TIME) -> "MarkedSpan":
+        return cls(first, last, kind.value + pattern)
+
+    @property
+    def kind(self) -> SpanKind:
+        return _KINDS_BY_SIGN.get(self.deleted[:1], SpanKind.SOME_DELETES)
+
+    @property
+    def pattern(self) -> Pattern:
+        """The series of any kind but a write."""
+        if self.kind is SpanKind.SOME_DELETES:
+            return Pattern.parse(self.deleted)
+        return Pattern.of_statement(self.deleted[1:])
+
+    def blurred(self) -> "MarkedSpan":
+        """An exact delete as one of `SOME_DELETES`, which every release reads, and which may be joined with others."""
+        return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
+
+
+_KINDS_BY_SIGN = {"": SpanKind.WRITE, "=": SpanKind.EXACT_DELETE, "-": SpanKind.DROPPED_SERIES}
+
+ALL_TIMES = MarkedSpan(LEAST_TIME, GREATEST_TIME)
+
+
+def within(spans: Iterable[MarkedSpan], times: MarkedSpan) -> list[MarkedSpan]:
+    """The parts of some spans that lie in these times."""
+    parts = [span._replace(first=max(span.first, times.first), last=min(span.last, times.last)) for span in spans]
+    return [part for part in parts if part.first <= part.last]
+
+
+def subtracted(spans: Iterable[MarkedSpan], done: Iterable[MarkedSpan]) -> list[MarkedSpan]:
+    """What is left of some spans. A span of a DELETE is ended only by one with the same pattern."""
+    left = list(spans)
+    for first, last, deleted in done:
+        parts = [
+            part
+            for span in left
+            for part in (
+                [span._replace(last=min(span.last, first - 1)), span._replace(first=max(span.first, last + 1))]
+                if span.deleted == deleted and first <= last
+                else [span]
+            )
+        ]
+        left = [part for part in parts if part.first <= part.last]
+    return left
+
+
+def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
+    """A bounded number of spans that cover these. They are sorted, and those of writes come first.
+
+    An exact delete is never widened. If there are too many, some of them are blurred.
+    """
+    found = without_overlaps(spans)
+    if len(found) <= SPANS_MAX:
+        return tuple(found)
+    exact = [span for span in found if span.kind is SpanKind.EXACT_DELETE]
+    dropped = [span for span in found if span.kind is SpanKind.DROPPED_SERIES]
+    others = [span for span in found if span.kind in (SpanKind.WRITE, SpanKind.SOME_DELETES)]
+    if len(dropped) > NAMED_SPANS_MAX:
+        dropped[NAMED_SPANS_MAX - 1 :] = [_hull_of_dropped(dropped[NAMED_SPANS_MAX - 1 :])]
+    others = without_overlaps([*others, *(span.blurred() for span in exact[NAMED_SPANS_MAX:])])
+    others = _with_neighbours_joined(others)
+    if not (exact or dropped):
+        return tuple(others)
+    return tuple(without_overlaps([*others, *exact[:NAMED_SPANS_MAX], *dropped]))
+
+
+def without_overlaps(spans: Iterable[MarkedSpan]) -> list[MarkedSpan]:
+    """The same times, sorted. Only spans of one pattern that touch each other are joined."""
+    found: list[MarkedSpan] = []
+    for span in sorted(spans, key=lambda span: (span.deleted, span.first)):
+        if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:
+            found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
+        else:
+            found.append(span)
+    return found
+
+
+def _hull_of_dropped(spans: Sequence[MarkedSpan]) -> MarkedSpan:
+    above = path_above(span.pattern.wide for span in spans)
+    first = min(span.first for span in spans)
+    last = max(span.last for span in spans)
+    return MarkedSpan.of(SpanKind.DROPPED_SERIES, above + BELOW, first, last)
+
+
+def _with_neighbours_joined(found: list[MarkedSpan]) -> list[MarkedSpan]:
+    distances = [_distance(one, other) for one, other in pairwise(found)]
+    while len(found) > SPANS_MAX:
+        at = distances.index(min(distances))
+        found[at : at + 2] = [_hull(found[at], found[at + 1])]
+        # Only the distances to the two neighbours of the new span have changed.
+        low = max(0, at - 1)
+        distances[low : at + 2] = [_distance(one, other) for one, other in pairwise(found[low : at + 2])]
+    return found
+
+
+def _distance(one: MarkedSpan, other: MarkedSpan) -> tuple[bool, bool, int]:
+    """A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results."""
+    return bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)
+
+
+def _hull(one: MarkedSpan, other: MarkedSpan) -> MarkedSpan:
+    pairs = zip(nodes_of(one.deleted), nodes_of(other.deleted), strict=False)
+    deleted = ".".join(a if a == b else WILDCARD for a, b in pairs)
+    return MarkedSpan(min(one.first, other.first), max(one.last, other.last), deleted)
