@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from iotdb_cluster.types.pipes import WHOLE_DEVICE, SeriesKey
-from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted, within
+from iotdb_cluster.types.spans import MarkedSpan, joined, lies_in, subtracted, within
 
 RANGES_MAX = 1_024
 _PATHS_MAX_BYTES = 128 * RANGES_MAX
@@ -42,7 +42,7 @@ class SeriesRanges:
     def with_ranges(self, ranges: Iterable[tuple[SeriesKey, MarkedSpan]]) -> "SeriesRanges":
         added: dict[SeriesKey, list[MarkedSpan]] = {}
         for key, span in ranges:
-            if not any(known.first <= span.first and span.last <= known.last for known in self.of(key)):
+            if not lies_in(span, self.of(key)):
                 added.setdefault(key, list(self.spans.get(key, ()))).append(span)
         return _bounded({**self.spans, **{key: joined(spans) for key, spans in added.items()}})
 

@@ -1,21 +1,22 @@
 """Spans are time ranges that include their first and their last time. This module has their arithmetic.
 
 A `Span` is a plain pair, because readers make many. A `SpanLike` is any value with `first` and `last`. A `MarkedSpan`
-also says what has happened at its times. All functions are exact, except that `joined` may cover too much.
+also says what has happened at its times.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from itertools import pairwise
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from operator import attrgetter
+from typing import Generic, NamedTuple, Protocol, Self, TypeVar
 
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, path_above
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 SPANS_MAX = 64
-"""More spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
+"""More marked spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
 
 NAMED_SPANS_MAX = 256
 """So many exact deletes are kept besides, and as many dropped series."""
@@ -37,6 +38,21 @@ def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GRE
     return left
 
 
+def union(spans: Iterable[Span]) -> list[Span]:
+    """The same times as ascending spans that do not touch. They are the gaps between the gaps."""
+    return spans_without(spans_without(spans))
+
+
+def intersection(*lists: Iterable[Span]) -> list[Span]:
+    """The times that each list has in one of its spans, as ascending spans. Without a list, that is all times."""
+    return spans_without([gap for spans in lists for gap in spans_without(spans)])
+
+
+def meets(span: Span, others: Iterable[Span]) -> bool:
+    """True if a span has a common time with one of the others."""
+    return any(span[0] <= last and first <= span[1] for first, last in others)
+
+
 class SpanLike(Protocol):
     """Anything with a first and a last time, both included, such as a period."""
 
@@ -47,9 +63,41 @@ class SpanLike(Protocol):
     def last(self) -> int: ...
 
 
+class _SpanTuple(SpanLike, Protocol):
+    """A named tuple with these fields."""
+
+    def _replace(self, *, last: int) -> Self: ...
+
+
 T = TypeVar("T")
+Joinable = TypeVar("Joinable", bound=_SpanTuple)
 Own = TypeVar("Own", bound=SpanLike)
 Other = TypeVar("Other", bound=SpanLike)
+
+
+def overlaps(one: SpanLike, other: SpanLike) -> bool:
+    return one.first <= other.last and other.first <= one.last
+
+
+def lies_in(span: SpanLike, others: Iterable[SpanLike]) -> bool:
+    """True if a single one of the others has all its times."""
+    return any(other.first <= span.first and span.last <= other.last for other in others)
+
+
+def joined_if_near(
+    spans: Iterable[Joinable], *, key: Callable[[Joinable], object] = lambda span: None, distance: int = 1
+) -> list[Joinable]:
+    """Join each span to the one before, if it has the same key and begins at most `distance` after its last time.
+
+    The spans must be sorted by key and first time. With the default distance, the result has exactly the same times.
+    """
+    kept: list[Joinable] = []
+    for span in spans:
+        if kept and span.first <= kept[-1].last + distance and key(kept[-1]) == key(span):
+            kept[-1] = kept[-1]._replace(last=max(kept[-1].last, span.last))
+        else:
+            kept.append(span)
+    return kept
 
 
 def overlapping_sets(
@@ -194,13 +242,7 @@ def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
 
 def without_overlaps(spans: Iterable[MarkedSpan]) -> list[MarkedSpan]:
     """The same times, sorted. Only spans of one pattern that touch each other are joined."""
-    found: list[MarkedSpan] = []
-    for span in sorted(spans, key=lambda span: (span.deleted, span.first)):
-        if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:
-            found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
-        else:
-            found.append(span)
-    return found
+    return joined_if_near(sorted(spans, key=attrgetter("deleted", "first")), key=attrgetter("deleted"))
 
 
 def _hull_of_dropped(spans: Sequence[MarkedSpan]) -> MarkedSpan:

@@ -10,7 +10,7 @@ from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
-from iotdb_cluster.apps.backup.rows import overlapping
+from iotdb_cluster.apps.backup.rows import files_by_period
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.sources import Source
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
@@ -177,7 +177,7 @@ def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption
 def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
     """Raise `CommandRefused` if a restore would refuse a generation for its memory. `damage_in` must come first."""
     for part in chain.from_iterable(generation.databases.values()):
-        for files in overlapping(part.content.files):
+        for files in files_by_period(part.content.files):
             archive.files.check_size(files)
 
 

@@ -43,7 +43,7 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.spans import Span, intersection, meets, union
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
@@ -150,12 +150,12 @@ class Publisher:
         all_inputs = inputs | before.inputs
         with_other_files = [all_inputs[key] for key in inputs.keys() ^ before.inputs.keys()]
         doubtful = times_that_may_differ(before.periods, periods)
-        spans += _common(with_other_files, [(form.day_at(first), form.day_at(last)) for first, last in doubtful])
+        spans += intersection(with_other_files, [(form.day_at(first), form.day_at(last)) for first, last in doubtful])
         if not self._has_same_columns(before, path, form, parts):
             spans = [ALL_DAYS]
         elif before.devices is None:
             update.devices.assume_all_in((min(update.days, default=0), max(update.days, default=0)))
-        stale = _joined(spans)
+        stale = union(spans)
         self.copy.save(path, replace(before, cluster=self._cluster, stale=stale, expired=update.expired))
 
         record = Record(
@@ -166,10 +166,10 @@ class Publisher:
             expired=update.expired,
             periods=periods,
         )
-        update.unmade = {day for day in update.days if _meets((day, day), stale)}
+        update.unmade = {day for day in update.days if meets((day, day), stale)}
         for day, tables in self._days_with_rows(update, parts, _windows(stale, days_of)):
             self._make_day(update, day, tables)
-            self._save_if_due(update, record, _common(stale, [(day + 1, GREATEST_TIME)]))
+            self._save_if_due(update, record, intersection(stale, [(day + 1, GREATEST_TIME)]))
         # These come last, because an integer of any other day could still change the columns of their expired rows.
         for day in sorted(update.unmade):
             self._make_day(update, day, ())
@@ -183,7 +183,7 @@ class Publisher:
     def _save(self, update: _Update, record: Record, unread: list[Span]) -> None:
         """`unread` are the stale days after the last one that was made. An earlier one stays stale if it had no row."""
         begun_at_s = time.monotonic()
-        stale = _joined([*unread, *((day, day) for day in update.unmade)])
+        stale = union([*unread, *((day, day) for day in update.unmade)])
         devices = update.devices.to_record(keeps_deleted=self.copy.keeps_expired)
         self.copy.save(update.path, replace(record, days=sorted(update.days), stale=stale, devices=devices))
         update.save_at_s = begun_at_s + SAVE_FACTOR * (time.monotonic() - begun_at_s)
@@ -311,20 +311,6 @@ def _renewing(items: Iterable[T], update: _Update, parts: Sequence[OfferedPart])
         yield item
 
 
-def _joined(spans: Iterable[Span]) -> list[Span]:
-    """The gaps between the gaps are the same days, sorted and joined."""
-    return spans_without(spans_without(spans))
-
-
-def _meets(days: Span, spans: Iterable[Span]) -> bool:
-    return any(days[0] <= last and first <= days[1] for first, last in spans)
-
-
-def _common(some: Iterable[Span], others: Iterable[Span]) -> list[Span]:
-    """The days that are in one of `some`, and in one of `others`."""
-    return spans_without([*spans_without(some), *spans_without(others)])
-
-
 def _last_expired_day(expired: dict[str, int], form: DayFormat) -> int:
     until = max(expired.values(), default=LEAST_TIME)
     return BEFORE_CALENDAR - 1 if until == LEAST_TIME else form.day_at(until)
@@ -346,7 +332,7 @@ def _input_digest(part: Part, file: DataFile) -> str:
 
 def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window]:
     """Divide the stale days by the size of their files. A tile has many days, so a gap does not end a window."""
-    files = sorted((file for file, days in days_of.items() if _meets(days, stale)), key=days_of.__getitem__)
+    files = sorted((file for file, days in days_of.items() if meets(days, stale)), key=days_of.__getitem__)
     starts = [BEFORE_CALENDAR]
     size = 0
     previous_day = BEFORE_CALENDAR
@@ -359,8 +345,8 @@ def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window
         previous_day = day
     windows = []
     for start, end in zip(starts, [*starts[1:], AFTER_CALENDAR + 1], strict=True):
-        spans = _common(stale, [(start, end - 1)])
+        spans = intersection(stale, [(start, end - 1)])
         near = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
-        if needed := [file for file in near if _meets(days_of[file], spans)]:
+        if needed := [file for file in near if meets(days_of[file], spans)]:
             windows.append((spans, needed))
     return windows

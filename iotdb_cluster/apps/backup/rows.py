@@ -18,18 +18,13 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.spans import Span, overlapping_sets
 
 
-def overlapping(files: Iterable[DataFile]) -> list[list[DataFile]]:
-    """Divide files into runs, by time, so that no file overlaps one of another run."""
-    runs: list[list[DataFile]] = []
-    end = LEAST_TIME - 1
-    for file in sorted(files, key=lambda file: file.min_time):
-        if file.min_time > end:
-            runs.append([])
-        runs[-1].append(file)
-        end = max(end, file.max_time)
-    return runs
+def files_by_period(files: Iterable[DataFile]) -> list[list[DataFile]]:
+    """Divide files by time, so that no file overlaps one of another list."""
+    ascending = sorted(files, key=lambda file: file.min_time)
+    return [members for _, _, members in overlapping_sets(ascending, lambda file: (file.min_time, file.max_time))]
 
 
 def final_rows(
@@ -38,7 +33,7 @@ def final_rows(
     files: Sequence[DataFile],
     deletions: Sequence[Deletion],
     widened: WidenedSeries,
-    span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
+    span: Span = (LEAST_TIME, GREATEST_TIME),
     buckets: Buckets = ALL_BUCKETS,
     only: Container[str] | None = None,
 ) -> Iterator[DeviceRows]:

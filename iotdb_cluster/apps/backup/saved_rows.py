@@ -6,7 +6,7 @@ from operator import itemgetter
 
 from iotdb_cluster.apps.backup.archive import Archive
 from iotdb_cluster.apps.backup.parts import Part
-from iotdb_cluster.apps.backup.rows import final_rows, overlapping
+from iotdb_cluster.apps.backup.rows import files_by_period, final_rows
 from iotdb_cluster.apps.backup.saved_files import FILES
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
@@ -46,7 +46,7 @@ def saved_rows(
     for part in parts:
         deletions = part.content.deletions
         widened = part.widened_series()
-        for files in overlapping(files_within(part, span)):
+        for files in files_by_period(files_within(part, span)):
             with archive.files.reading(files):
                 yield from final_rows(place.disk, FILES, files, deletions, widened, span, part.buckets, devices)
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from iotdb_cluster.apps.pipe.pieces import Piece
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.types.spans import MarkedSpan, subtracted
+from iotdb_cluster.types.spans import MarkedSpan, joined_if_near, subtracted
 
 
 class Work(Enum):
@@ -82,10 +82,4 @@ def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[MarkedSpan], near:
 
 
 def _together(spans: Iterable[MarkedSpan], near: int) -> list[MarkedSpan]:
-    merged: list[MarkedSpan] = []
-    for span in sorted(span for span in spans if not span.deleted):
-        if merged and span.first - merged[-1].last <= near:
-            merged[-1] = merged[-1]._replace(last=max(merged[-1].last, span.last))
-        else:
-            merged.append(span)
-    return merged
+    return joined_if_near(sorted(span for span in spans if not span.deleted), distance=near)

@@ -38,7 +38,7 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node
 from iotdb_cluster.types.periods import Checksum, PeriodSummary, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.spans import MarkedSpan, Pair, joined, overlapping, pair_up, subtracted
+from iotdb_cluster.types.spans import MarkedSpan, Pair, joined, lies_in, overlapping, pair_up, subtracted
 
 log = structlog.get_logger()
 
@@ -100,7 +100,7 @@ async def compare_with(peer: Node, member: DataGroupMember, database: str, earli
     disputed = joined(_spans_of(earlier))
     for _ in range(COMPARISON_ATTEMPTS):
         comparison = await _compare(peer, member, database, disputed)
-        new = [span for span in _spans_of(comparison.differences) if not _lies_in(span, disputed)]
+        new = [span for span in _spans_of(comparison.differences) if not lies_in(span, disputed)]
         if not new:
             return _with_unresolved(comparison, earlier)
         times = [(span.first, span.last) for span in new[:LOGGED_RANGES]]
@@ -112,10 +112,6 @@ async def compare_with(peer: Node, member: DataGroupMember, database: str, earli
 
 def _spans_of(differences: Sequence[Difference]) -> list[MarkedSpan]:
     return [MarkedSpan(difference.first, difference.last) for difference in differences]
-
-
-def _lies_in(span: MarkedSpan, others: Sequence[MarkedSpan]) -> bool:
-    return any(other.first <= span.first and span.last <= other.last for other in others)
 
 
 def _with_unresolved(comparison: Comparison, earlier: Sequence[Difference]) -> Comparison:

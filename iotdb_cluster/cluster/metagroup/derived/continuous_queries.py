@@ -47,7 +47,7 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, tex
 from iotdb_cluster.protocol.payloads.records import encode_record, read_records
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
-from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, within
+from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined_if_near, within
 from iotdb_cluster.types.ttl_rules import expired_for
 
 REOPENED_MAX = 1_024
@@ -446,10 +446,5 @@ def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tu
     """Join those of a device only where they touch, because they must never cover too much."""
     if not new:
         return known
-    joined: list[Reopened] = []
-    for one in sorted([*known, *new]):
-        if joined and joined[-1].device == one.device and one.first <= joined[-1].last + 1:
-            joined[-1] = joined[-1]._replace(last=max(joined[-1].last, one.last))
-        else:
-            joined.append(one)
+    joined = joined_if_near(sorted([*known, *new]), key=lambda one: one.device)
     return tuple(sorted(sorted(joined, key=lambda one: one.last)[-REOPENED_MAX:]))

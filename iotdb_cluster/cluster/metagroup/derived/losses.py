@@ -6,6 +6,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, i64, text
+from iotdb_cluster.types.spans import joined_if_near
 
 LOSSES_MAX = 32
 """A query or pipe with more losses keeps one for each cause, which covers the times of all of them."""
@@ -128,13 +129,7 @@ def without_confirmed(new: Iterable[Loss], known: Iterable[Loss]) -> list[Loss]:
 
 def joined_losses(losses: Sequence[Loss]) -> list[Loss]:
     """Join the sorted losses of one query or pipe where they touch. If too many are left, join all of each cause."""
-    joined: list[Loss] = []
-    for loss in losses:
-        before = joined[-1] if joined else None
-        if before and (before.cause, before.detail) == (loss.cause, loss.detail) and loss.first <= before.last + 1:
-            joined[-1] = before._replace(last=max(before.last, loss.last))
-        else:
-            joined.append(loss)
+    joined = joined_if_near(losses, key=lambda loss: (loss.cause, loss.detail))
     if len(joined) <= LOSSES_MAX:
         return joined
     return [_hull(list(same)) for _, same in groupby(joined, key=lambda loss: loss.cause)]

@@ -17,7 +17,7 @@ from iotdb_cluster.server.query.scan.sources import LocalRows, RemoteRows, Sourc
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.spans import Span, intersection
 
 SERIES_OF_A_CALL = 16
 """The most series in a call, if they can be read independently. Several calls use several cores of the other node."""
@@ -76,7 +76,7 @@ def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | N
             case AllOf(terms):
                 return [span for each in terms for span in unmatched(each)]
             case AnyOf(terms):
-                return spans_without([span for each in terms for span in spans_without(unmatched(each))])
+                return intersection(*map(unmatched, terms))
         return []
 
     if spans := unmatched(condition):

@@ -1,6 +1,6 @@
 """Translates a condition to the form in which a scan of devices tests it."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, product
 from math import prod
 from typing import NamedTuple
@@ -12,7 +12,7 @@ from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTe
 from iotdb_cluster.types.filters import Compare, CompareOp
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.spans import Span, intersection, spans_without, union
 
 _MOST_TERMS = 16
 """An OR of ANDs is multiplied out, as long as that gives no more terms than this."""
@@ -49,7 +49,7 @@ def scan_condition(predicate: Predicate | None, series: Sequence[KnownSeries]) -
             values += tests
         else:
             is_whole = False
-    return ScanCondition(tuple(_in_all(times)), values, is_whole)
+    return ScanCondition(tuple(intersection(*times)), values, is_whole)
 
 
 def _count_of(condition: Condition) -> int:
@@ -75,12 +75,8 @@ def _spans_of(predicate: Predicate) -> list[Span]:
             return []
     of_terms = list(map(_spans_of, predicate.terms))
     if isinstance(predicate, AllOf):
-        return _in_all(of_terms)
-    return spans_without(spans_without(chain.from_iterable(of_terms)))
-
-
-def _in_all(of_terms: Iterable[list[Span]]) -> list[Span]:
-    return spans_without(chain.from_iterable(map(spans_without, of_terms)))
+        return intersection(*of_terms)
+    return union(chain.from_iterable(of_terms))
 
 
 def _on_values(predicate: Predicate, series: Sequence[KnownSeries]) -> Condition | None:

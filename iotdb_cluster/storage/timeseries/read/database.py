@@ -16,7 +16,7 @@ from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.spans import Span, union
 
 Indexed = tuple[DataFile, FileIndex]
 
@@ -81,12 +81,12 @@ class Database:
     def note_deleted(self, since: int, until: int) -> None:
         self.deleted_spans.append((since, until))
         if len(self.deleted_spans) % _DELETED_SPANS_MAX == 0:
-            self.deleted_spans = spans_without(spans_without(self.deleted_spans))
+            self.deleted_spans = union(self.deleted_spans)
 
     def take_deleted_spans(self) -> list[Span]:
         """Return the spans, ascending and without a common time, and begin anew."""
         spans, self.deleted_spans = self.deleted_spans, []
-        return spans_without(spans_without(spans))
+        return union(spans)
 
     def has_points(self, until: int, since: int = LEAST_TIME) -> bool:
         """True if there may be points from `since` to `until`."""

@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.read.database import SeriesView
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart, matching_spans, pieces_in_order
 from iotdb_cluster.storage.timeseries.read.series_segments import SeriesSegments, meets
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.spans import Span, spans_without
+from iotdb_cluster.types.spans import Span, spans_without, union
 
 BATCH_MAX_BYTES = 16 * 1024 * 1024
 """Limit on the values of one batch. It is below a quarter of the largest frame, so the rest of the frame fits, too."""
@@ -118,7 +118,7 @@ def _pieces_of(
         if condition is None:
             yield from pieces_in_order(own)
         else:
-            matching = spans_without(spans_without(matching_spans(own, condition, segments.data_type)))
+            matching = union(matching_spans(own, condition, segments.data_type))
             yield from pieces_in_order([each for each in own if meets(matching, each.first, each.last)])
 
 

@@ -14,6 +14,7 @@ from iotdb_cluster.storage.timeseries.summaries.coverage import NO_COVERAGE, Cov
 from iotdb_cluster.storage.timeseries.summaries.format import digest_of
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary, load_summary_index
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.spans import overlaps
 
 log = structlog.get_logger()
 
@@ -80,7 +81,7 @@ class SummaryDirectory:
             if summary is None:
                 own.unusable.append(path)
                 return
-            replaced = [each for each in own.usable if _overlap(each, summary)]
+            replaced = [each for each in own.usable if overlaps(each.index, summary.index)]
             kept = [each for each in own.usable if each not in replaced]
             own.usable = tuple(sorted([*kept, summary], key=lambda each: each.index.first))
         for each in replaced:
@@ -125,7 +126,7 @@ class SummaryDirectory:
         usable: list[Summary] = []
         for summary in sorted(opened, key=lambda each: each.index.first):
             # A crash may have left a summary beside the one that replaces it. Either of them is right.
-            if not usable or not _overlap(usable[-1], summary):
+            if not usable or not overlaps(usable[-1].index, summary.index):
                 usable.append(summary)
         unusable = set(paths).difference([summary.path for summary in usable])
         return _DatabaseSummaries(tuple(usable), sorted(unusable))
@@ -145,10 +146,6 @@ class SummaryDirectory:
                 _log_damage(summary.path, error)
                 own.usable = tuple([each for each in own.usable if each is not summary])
                 own.unusable.append(summary.path)
-
-
-def _overlap(one: Summary, other: Summary) -> bool:
-    return one.index.first <= other.index.last and other.index.first <= one.index.last
 
 
 def _log_damage(path: str, error: Exception) -> None:
