@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
@@ -186,7 +186,7 @@ def test_the_copy_of_a_snapshot_stops_when_its_room_turns_out_to_be_missing(monk
     behind.crash(power_loss=False)
     for _ in range(30):
         scene.fill()
-    make_room = StoreCopy._space_limit
+    make_room = CopyAttempt._space_limit
 
     def make_room_and_lose_it(*arguments, **options):
         behind.disk.capacity_bytes = 1 << 40
@@ -195,7 +195,7 @@ def test_the_copy_of_a_snapshot_stops_when_its_room_turns_out_to_be_missing(monk
         return limit
 
     with monkeypatch.context() as patch:
-        patch.setattr(StoreCopy, "_space_limit", make_room_and_lose_it)
+        patch.setattr(CopyAttempt, "_space_limit", make_room_and_lose_it)
         behind.start()
         scene.until(lambda: any(copy.lacks_room for copy in behind.node.report().snapshots.values()))
     behind.disk.capacity_bytes = 1 << 40

@@ -5,9 +5,9 @@ from random import Random
 import pytest
 
 from iotdb_cluster.cluster.controllers.moves import move_files
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -119,9 +119,9 @@ def test_a_member_that_missed_the_install_gives_up_its_links_to_get_room_for_a_s
         is_staged = bool(late.disk.list_directory(f"data/{move.target}/moves"))
         return 0 if is_staged else 1 << 30
 
-    spare_bytes = StoreCopy._spare_bytes
+    spare_bytes = CopyAttempt._spare_bytes
     monkeypatch.setattr(
-        StoreCopy, "_spare_bytes", lambda copy: free_bytes() if copy._context.disk is late.disk else spare_bytes(copy)
+        CopyAttempt, "_spare_bytes", lambda copy: free_bytes() if copy._context.disk is late.disk else spare_bytes(copy)
     )
     late.start()
     scene.balanced(minutes=1)

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.job import Job
 from tests.sim.cluster.scene import Scene
@@ -79,7 +79,7 @@ def test_pulled_files_are_removed_once_entries_come_by_the_log() -> None:
 def test_a_follower_without_room_is_offered_few_snapshots(monkeypatch: pytest.MonkeyPatch) -> None:
     offers: list[int] = []
     offer_store = SnapshotSender.offer_store
-    make_room = StoreCopy._space_limit
+    make_room = CopyAttempt._space_limit
 
     def refuse(*_: Any, **__: Any) -> None:
         raise DiskNearlyFull("a snapshot needs more room")
@@ -88,7 +88,7 @@ def test_a_follower_without_room_is_offered_few_snapshots(monkeypatch: pytest.Mo
         offers.append(member.store.covered.index)
         return offer_store(sender, member, **options)
 
-    monkeypatch.setattr(StoreCopy, "_space_limit", refuse)
+    monkeypatch.setattr(CopyAttempt, "_space_limit", refuse)
     monkeypatch.setattr(SnapshotSender, "offer_store", counted)
     scene = Scene(log_keep_entries=KEPT).boot()
     node = scene.nodes[0]
@@ -98,5 +98,5 @@ def test_a_follower_without_room_is_offered_few_snapshots(monkeypatch: pytest.Mo
     node.start()
     scene.run_ms(20_000)
     assert 0 < len(offers) <= 6 * len(scene.data_groups())
-    monkeypatch.setattr(StoreCopy, "_space_limit", make_room)
+    monkeypatch.setattr(CopyAttempt, "_space_limit", make_room)
     scene.check_everything()

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged
+from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -65,7 +65,7 @@ def final_rows(
 def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:
     """Merge the final rows of the parts of a database."""
 
-    def piece(rows: DeviceRows) -> Piece:
-        return Piece((rows.devices[0], int(rows.times[0])), lambda: rows)
+    def piece(rows: DeviceRows) -> UnreadPiece:
+        return UnreadPiece((rows.devices[0], int(rows.times[0])), lambda: rows)
 
     return merged([map(piece, stream) for stream in streams], row_target)

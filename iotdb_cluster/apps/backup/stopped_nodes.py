@@ -17,7 +17,7 @@ from iotdb_cluster.apps.backup.rescue.directory import read_directory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
 from iotdb_cluster.apps.backup.rescue.ranges import RangeRescue
 from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_log, meta_state_of, replicas_in
-from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
+from iotdb_cluster.apps.backup.rescue.scratch_store import ReplayedGroup, ScratchStore, link_files
 from iotdb_cluster.apps.backup.sources import Work
 from iotdb_cluster.apps.backup.stopped_databases import with_all_databases, with_databases_of_groups
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
@@ -231,7 +231,7 @@ class StoppedNodes:
         directory = f"{place}/{store_directory(header)}"
         link_files(replica.disk, header, self._scratch, directory)
         try:
-            copy = StoreCopy(self._scratch, directory, header, self._meta.state)
+            copy = ScratchStore(self._scratch, directory, header, self._meta.state)
             manifest = copy.replay(entries, copy.apply)
         except Corruption as damage:
             original = damage.path.removeprefix(f"{place}/")

@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.line_protocol.spans import joined_between, numbers_between
+from iotdb_cluster.apps.line_protocol.text_parts import joined_between, numbers_between
 from iotdb_cluster.apps.line_protocol.values import FieldOffsets
 
 _SPACE, _COMMA, _EQUALS = b" ,="

@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.line_protocol.spans import (
+from iotdb_cluster.apps.line_protocol.text_parts import (
     Offsets,
     distinct_parts,
     first_of_equal_parts,

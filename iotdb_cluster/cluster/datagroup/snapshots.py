@@ -1,7 +1,7 @@
 """Snapshots of data groups, for followers that need entries which the log no longer has.
 
 A snapshot is an offer of the sender's store. The receiver compares it with its own, fetches the files that differ, and
-installs the result (`store_copy.py`).
+installs the result (`copy_attempt.py`).
 """
 
 import threading
@@ -13,8 +13,8 @@ from typing import Protocol, TypeVar
 import structlog
 
 from iotdb_cluster.clock import Deadline, OnProgress
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
@@ -380,7 +380,7 @@ class SnapshotReceiver:
         report = partial(self.note_copy, member.group)
         granted_bytes = member.room.bytes_for_smaller_snapshot
         helpers = other_members(context, member.group, offer)
-        copy = StoreCopy(context, member.group, store, offer, directory, report, granted_bytes, helpers=helpers)
+        copy = CopyAttempt(context, member.group, store, offer, directory, report, granted_bytes, helpers=helpers)
 
         async def may_take_step() -> bool:
             # The meta log of a node that returns may lag, but the offer proves a format, too.

@@ -132,7 +132,7 @@ async def plan_copy(
 
 
 @dataclass(slots=True)
-class _Range:
+class _PlannedRange:
     """A time range of the new content. `wanted` is the source's period in it, or None once files are kept for it."""
 
     first: int
@@ -175,13 +175,13 @@ class _DatabasePlanner:
             await self._fetch(run, _wanted_in(adjacent), own_files)
         return served
 
-    async def _ranges_of(self, run: OfferedRun) -> list[_Range]:
+    async def _ranges_of(self, run: OfferedRun) -> list[_PlannedRange]:
         """The periods that the receiver's own store serves are chosen at once."""
         if not run.offer.is_own:
-            return [_Range(each.first, each.last, each, run) for each in run.periods]
+            return [_PlannedRange(each.first, each.last, each, run) for each in run.periods]
         for period in await run.offer.periods_with_files(self.database, run.periods):
             self._choose(period, run, None)
-        return [_Range(each.first, each.last, None) for each in run.periods]
+        return [_PlannedRange(each.first, each.last, None) for each in run.periods]
 
     def _keep_known(self) -> None:
         """Choose the files up to `equal_until` as one period, and leave only the others in their holding."""
@@ -197,20 +197,22 @@ class _DatabasePlanner:
             deletions = tuple(each for each in deletions_of(self.database, holding.deletions) if each.since <= last)
             self._choose(Period(first, last, known, deletions), later, None)
 
-    async def _keep_equal(self, holding: Holding, ranges: Sequence[_Range]) -> list[_Range]:
+    async def _keep_equal(self, holding: Holding, ranges: Sequence[_PlannedRange]) -> list[_PlannedRange]:
         """Keep the periods of a holding that have the source's points. Return the ranges afterwards."""
         own = list(periods_of(holding.files, deletions_of(self.database, holding.deletions)))
         guesses = self._guess_missed_deletions(holding)
-        after: list[_Range] = []
+        after: list[_PlannedRange] = []
         for pair in pair_up(own, ranges):
             is_open = pair.own and pair.other and all(each.wanted is not None for each in pair.other)
             if is_open and await self._keeps(holding, pair, guesses):
-                after.append(_Range(pair.first, pair.last, None))
+                after.append(_PlannedRange(pair.first, pair.last, None))
             else:
                 after += pair.other
         return after
 
-    async def _keeps(self, holding: Holding, pair: Pair[Period, _Range], guesses: Sequence[Sequence[Deletion]]) -> bool:
+    async def _keeps(
+        self, holding: Holding, pair: Pair[Period, _PlannedRange], guesses: Sequence[Sequence[Deletion]]
+    ) -> bool:
         """Choose the own periods of a range, if they have the source's points after the deletions of one guess."""
         if any(file.directory_path in holding.damaged for period in pair.own for file in period.files):
             return False
@@ -237,7 +239,7 @@ class _DatabasePlanner:
                 return True
         return False
 
-    def _keeps_identical(self, periods: Sequence[Period], origin: object, ranges: Sequence[_Range]) -> bool:
+    def _keeps_identical(self, periods: Sequence[Period], origin: object, ranges: Sequence[_PlannedRange]) -> bool:
         """Choose periods if the source has the same files under the same deletions. Neither side reads them."""
         wanted = _wanted_in(ranges)
         if [period.key(b"") for period in periods] != [each.key for each in wanted]:
@@ -246,7 +248,7 @@ class _DatabasePlanner:
             self._choose(period, origin, summary.checksum)
         return True
 
-    async def _may_be_rewritten(self, pair: Pair[Period, _Range]) -> bool:
+    async def _may_be_rewritten(self, pair: Pair[Period, _PlannedRange]) -> bool:
         """False if the source has probably just added rows to a range. Reading it would only delay the fetch."""
         if pair.other[-1].last > pair.own[-1].last:
             return False
@@ -287,7 +289,7 @@ class _DatabasePlanner:
     def _unnumbered(self, deletions: Sequence[Deletion]) -> dict[Deletion, None]:
         return dict.fromkeys(replace(each, number=0) for each in deletions_of(self.database, deletions))
 
-    async def _source_checksum(self, ranges: Sequence[_Range]) -> Checksum | None:
+    async def _source_checksum(self, ranges: Sequence[_PlannedRange]) -> Checksum | None:
         """The source reads periods that it has not read yet. That spares the receiver the room for a second copy."""
         for run, adjacent in _by_run(ranges):
             unread = [each for each in _wanted_in(adjacent) if each.checksum is None]
@@ -302,7 +304,7 @@ class _DatabasePlanner:
                 each.wanted = summary
         return sum_of(each.checksum for each in _wanted_in(ranges))
 
-    async def _renew_offer(self, pair: Pair[Period, _Range]) -> None:
+    async def _renew_offer(self, pair: Pair[Period, _PlannedRange]) -> None:
         self._compared_bytes += sum(period.size for period in pair.own)
         if self._compared_bytes >= RENEW_OFFER_BYTES:
             self._compared_bytes = 0
@@ -326,14 +328,14 @@ class _DatabasePlanner:
         self.checksums[period.first] = checksum
 
 
-def _by_run(ranges: Sequence[_Range]) -> Iterator[tuple[OfferedRun, list[_Range]]]:
+def _by_run(ranges: Sequence[_PlannedRange]) -> Iterator[tuple[OfferedRun, list[_PlannedRange]]]:
     """The wanted ranges, in lists for which one request suffices."""
     for run, adjacent in groupby(ranges, key=lambda each: each.run):
         if run is not None:
             yield run, list(adjacent)
 
 
-def _wanted_in(ranges: Sequence[_Range]) -> list[PeriodSummary]:
+def _wanted_in(ranges: Sequence[_PlannedRange]) -> list[PeriodSummary]:
     return [each.wanted for each in ranges if each.wanted is not None]
 
 

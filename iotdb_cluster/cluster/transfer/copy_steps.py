@@ -18,7 +18,7 @@ from iotdb_cluster.types.spans import pair_up
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class _Range:
+class _ReplacedRange:
     """A time range of one database that divides no period, neither before the copy nor after it."""
 
     old: tuple[Period, ...]
@@ -75,7 +75,7 @@ class CopySteps:
         kept = {file.directory_path for file in step.files}
         return step if any(file.directory_path not in kept for file in self._freed) else None
 
-    def _ranges_of(self, database: DatabaseContent) -> Iterator[_Range]:
+    def _ranges_of(self, database: DatabaseContent) -> Iterator[_ReplacedRange]:
         new = list(periods_of(database.files, deletions_of(database.path, self._target.deletions)))
         own = self._own_databases.get((database.path, database.generation))
         files = [file for file in (own.files if own else ()) if _has_times_of(new, file)]
@@ -83,9 +83,11 @@ class CopySteps:
         for pair in pair_up(old, new):
             fetched = [file for file in _files_in(pair.other) if file.directory_path not in self._own_paths]
             freed = [file for file in _files_in(pair.own) if file in self._freed]
-            yield _Range(pair.own, pair.other, sum(file.size for file in fetched), sum(file.size for file in freed))
+            yield _ReplacedRange(
+                pair.own, pair.other, sum(file.size for file in fetched), sum(file.size for file in freed)
+            )
 
-    def _step(self, replaced: Container[_Range]) -> Manifest:
+    def _step(self, replaced: Container[_ReplacedRange]) -> Manifest:
         """The schema is the offer's, because the old one may lack the series of new files. The log entry stays."""
         databases: list[DatabaseContent] = []
         deletions: list[Deletion] = []

@@ -57,14 +57,14 @@ class _OfferedPeriod:
     """Its place among the periods of its offer."""
 
 
-_Piece = _OfferedPeriod | UnknownRange
+_OfferedRange = _OfferedPeriod | UnknownRange
 
 
 @dataclass(slots=True)
 class DatabaseSources:
     """The replicas that serve one database. Where no helper serves an unknown range, the offer's periods remain."""
 
-    pieces: list[_Piece]
+    ranges: list[_OfferedRange]
     losses: list[FileLoss] = field(default_factory=list)
     """What the helpers have given up in the ranges that they serve."""
     unproved: set[UnknownRange] = field(default_factory=set)
@@ -72,11 +72,11 @@ class DatabaseSources:
 
     @property
     def unavailable(self) -> list[UnknownRange]:
-        return _unknown_in(self.pieces)
+        return _unknown_in(self.ranges)
 
     def runs(self) -> Iterator[OfferedRun]:
         """Oldest first."""
-        numbered = enumerate(_periods_in(self.pieces))
+        numbered = enumerate(_periods_in(self.ranges))
         for _, run in groupby(numbered, key=lambda pair: (id(pair[1].offer), pair[1].position - pair[0])):
             periods = [period for _, period in run]
             yield OfferedRun(periods[0].offer, [period.summary for period in periods])
@@ -115,9 +115,9 @@ class RangeSources:
     async def of_database(self, path: str, first: int = LEAST_TIME) -> DatabaseSources:
         """The sources from a time on. Only an offer without unknown ranges has marks that allow a later `first`."""
         if not self._offer.unknown_in(path) and self._own_side is None:
-            return DatabaseSources(await _pieces_of(self._offer, path, first))
+            return DatabaseSources(await _ranges_of(self._offer, path, first))
         if path not in self._chosen:
-            sources = DatabaseSources(await _pieces_of(self._offer, path))
+            sources = DatabaseSources(await _ranges_of(self._offer, path))
             if self._own_side is not None and path in self._own_side.disputed:
                 await self._keep_own_side(self._own_side, path, sources)
             for number in range(len(self._helpers)):
@@ -131,13 +131,13 @@ class RangeSources:
         kept = self._comparable_database(side.offer, path)
         if kept is None:
             return
-        pieces: list[_Piece] = []
-        for pair in pair_up(sources.pieces, await _pieces_of(side.offer, path)):
+        ranges: list[_OfferedRange] = []
+        for pair in pair_up(sources.ranges, await _ranges_of(side.offer, path)):
             is_disputed = bool(overlapping([pair], side.disputed[path]))
             is_whole = not _unknown_in(pair.other) and not any(overlapping([pair], loss.spans) for loss in kept.losses)
             keeps = is_disputed and is_whole and self._is_unchanged(side.offer, path, pair)
-            pieces += pair.other if keeps else pair.own
-        sources.pieces = pieces
+            ranges += pair.other if keeps else pair.own
+        sources.ranges = ranges
 
     def is_unchanged_at(self, helper: RemoteHistory, unknown: UnknownRange) -> bool:
         """True if a helper has the points of the offer at exactly these times."""
@@ -160,18 +160,18 @@ class RangeSources:
         if theirs is None:
             sources.unproved.update(sources.unavailable)
             return
-        pieces: list[_Piece] = []
+        ranges: list[_OfferedRange] = []
         losses: list[FileLoss] = []
-        for pair in pair_up(sources.pieces, await _pieces_of(helper, path)):
+        for pair in pair_up(sources.ranges, await _ranges_of(helper, path)):
             if not _unknown_in(pair.own) or _unknown_in(pair.other):
-                pieces += pair.own
+                ranges += pair.own
             elif self._is_unchanged(helper, path, pair) or await self._has_equal_checksum(helper, path, pair):
-                pieces += pair.other
+                ranges += pair.other
                 losses += [loss for loss in theirs.losses if overlapping([pair], loss.spans)]
             else:
-                pieces += pair.own
+                ranges += pair.own
                 sources.unproved.update(_unknown_in(pair.own))
-        sources.pieces = pieces
+        sources.ranges = ranges
         sources.losses += losses
 
     def _comparable_database(self, helper: RemoteHistory, path: str) -> DatabaseContent | None:
@@ -193,7 +193,9 @@ class RangeSources:
             return earlier.covered == later.covered
         return is_unchanged(later.epochs.get(path, ()), earlier.covered.index, times.first, times.last)
 
-    async def _has_equal_checksum(self, helper: RemoteHistory, path: str, pair: Pair[_Piece, _Piece]) -> bool:
+    async def _has_equal_checksum(
+        self, helper: RemoteHistory, path: str, pair: Pair[_OfferedRange, _OfferedRange]
+    ) -> bool:
         """A replica may have saved the checksums of a range before it was damaged."""
         if any(unknown.cause is UnknownCause.OUTVOTED for unknown in _unknown_in(pair.own)):
             return False
@@ -213,15 +215,15 @@ def at_hand(offer: RemoteHistory) -> Helper:
     return helper
 
 
-async def _pieces_of(offer: RemoteHistory, path: str, first: int = LEAST_TIME) -> list[_Piece]:
+async def _ranges_of(offer: RemoteHistory, path: str, first: int = LEAST_TIME) -> list[_OfferedRange]:
     listed = await offer.periods(path, first) if first <= GREATEST_TIME else []
     periods = [_OfferedPeriod(each.first, each.last, each, offer, position) for position, each in enumerate(listed)]
     return [*periods, *offer.unknown_in(path)]
 
 
-def _periods_in(pieces: Sequence[_Piece]) -> list[_OfferedPeriod]:
-    return [piece for piece in pieces if isinstance(piece, _OfferedPeriod)]
+def _periods_in(ranges: Sequence[_OfferedRange]) -> list[_OfferedPeriod]:
+    return [offered for offered in ranges if isinstance(offered, _OfferedPeriod)]
 
 
-def _unknown_in(pieces: Sequence[_Piece]) -> list[UnknownRange]:
-    return [piece for piece in pieces if isinstance(piece, UnknownRange)]
+def _unknown_in(ranges: Sequence[_OfferedRange]) -> list[UnknownRange]:
+    return [offered for offered in ranges if isinstance(offered, UnknownRange)]

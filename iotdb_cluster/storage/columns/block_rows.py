@@ -19,9 +19,9 @@ from iotdb_cluster.storage.columns.blocks import (
     table_of,
     text_buffers,
 )
+from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 

@@ -377,22 +377,22 @@ class MergedOrder:
         run_ends: Positions | None = None
         if self._order is None:
             bounds = np.clip(self._starts, low, high)
-            spans = self._spans(bounds[:-1], bounds[1:])
+            row_ranges = self._row_ranges(bounds[:-1], bounds[1:])
         else:
             if self._last is not None:
                 # Widen the range to the rows that are replaced by later ones of the same time.
                 begin = int(self._last[low - 1]) + 1 if low else 0
                 run_ends = self._last[low:high] - begin
                 low, high = begin, int(self._last[high - 1]) + 1
-            spans, taken = self._excerpt(self._order[low:high])
+            row_ranges, taken = self._excerpt(self._order[low:high])
         columns: Mapping[ColumnKey, Column]
         keys = self.keys if keys is None else tuple(keys)
         if self._numbers is not None and keys == self.keys:
-            columns = self._number_columns(_table_of_spans(self._numbers, spans), taken, run_ends)
+            columns = self._number_columns(_table_of_row_ranges(self._numbers, row_ranges), taken, run_ends)
         elif self.is_sparse:
-            columns = _sparse_columns(self._pieces(spans), taken, run_ends, len(times))
+            columns = _sparse_columns(self._pieces(row_ranges), taken, run_ends, len(times))
         else:
-            pieces = self._pieces(spans)
+            pieces = self._pieces(row_ranges)
             if len(pieces) > 1 and all(isinstance(own, SparseColumns) for own, _, _ in pieces):
                 # Otherwise each column would be searched in each piece.
                 pieces = [(_sparse_columns(pieces, taken, run_ends, len(times)), 0, len(times))]
@@ -400,10 +400,10 @@ class MergedOrder:
             columns = {key: _column(pieces, key, taken, run_ends) for key in keys}
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
-    def _excerpt(self, taken: Positions) -> "tuple[list[_Span], Positions]":
-        """The spans of the parts that contain some rows, and the positions of these rows in the joined spans."""
+    def _excerpt(self, taken: Positions) -> "tuple[list[_RowRange], Positions]":
+        """The ranges of the parts that contain some rows, and the positions of these rows in the joined ranges."""
         if len(taken) == self._starts[-1]:
-            return self._spans(self._starts[:-1], self._starts[1:]), taken
+            return self._row_ranges(self._starts[:-1], self._starts[1:]), taken
         parts = self._part_of[taken]
         ascending = np.sort(_edges_of_runs(taken, parts))
         at = np.searchsorted(ascending, self._starts)
@@ -411,17 +411,17 @@ class MergedOrder:
         ends = np.where(at[1:] > at[:-1], ascending[at[1:] - 1] + 1, begins)
         lengths: Positions = ends - begins
         shifts: Positions = np.cumsum(lengths, dtype=np.intp) - lengths - begins
-        return self._spans(begins, ends), taken + shifts[parts]
+        return self._row_ranges(begins, ends), taken + shifts[parts]
 
-    def _spans(self, begins: Positions, ends: Positions) -> "list[_Span]":
-        """The spans from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
+    def _row_ranges(self, begins: Positions, ends: Positions) -> "list[_RowRange]":
+        """The ranges from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
         used = np.flatnonzero(ends > begins)
         starts = self._starts[used]
         return list(zip(used.tolist(), (begins[used] - starts).tolist(), (ends[used] - starts).tolist(), strict=True))
 
-    def _pieces(self, spans: "Iterable[_Span]") -> "list[_Piece]":
-        pieces: list[_Piece] = []
-        for at, low, high in spans:
+    def _pieces(self, row_ranges: "Iterable[_RowRange]") -> "list[_ColumnSlice]":
+        pieces: list[_ColumnSlice] = []
+        for at, low, high in row_ranges:
             columns = self._parts[at].columns
             if type(columns) is NumberArrays:
                 columns = columns.arrays  # Each column of each piece is looked up, which is fastest in a dictionary.
@@ -430,20 +430,21 @@ class MergedOrder:
         return pieces
 
 
-_Span = tuple[int, int, int]
+_RowRange = tuple[int, int, int]
 """Consecutive rows of a part: its position, the first row and the end."""
 
-_Piece = tuple[Mapping[ColumnKey, Column], int, int]
+_ColumnSlice = tuple[Mapping[ColumnKey, Column], int, int]
 """Consecutive rows of a part: its columns, the first row and the end. For sparse rows, the columns are cut already."""
 
 
-def _table_of_spans(sources: Sequence[NumberColumns], spans: Sequence[_Span]) -> NDArray[np.int64]:
+def _table_of_row_ranges(sources: Sequence[NumberColumns], row_ranges: Sequence[_RowRange]) -> NDArray[np.int64]:
     """Like `table_of`, for some rows of columns with the same heads."""
     width = len(sources[0].heads)
     own = [
-        (memoryview(sources[at].values), len(sources[at].values) // width, 8 * low, 8 * high) for at, low, high in spans
+        (memoryview(sources[at].values), len(sources[at].values) // width, 8 * low, 8 * high)
+        for at, low, high in row_ranges
     ]
-    # numpy would hand the interpreter lock to another thread for each span.
+    # numpy would hand the interpreter lock to another thread for each range.
     slices = [values[at * size + low : at * size + high] for at in range(width) for values, size, low, high in own]
     return np.frombuffer(bytearray().join(slices), np.int64).reshape(width, -1)
 
@@ -457,7 +458,7 @@ def _edges_of_runs(rows: Positions, parts: NDArray[np.int32]) -> Positions:
 
 
 def _sparse_columns(
-    pieces: Sequence[_Piece], taken: Positions | None, run_ends: Positions | None, count: int
+    pieces: Sequence[_ColumnSlice], taken: Positions | None, run_ends: Positions | None, count: int
 ) -> SparseColumns:
     """As `_column`, for all columns at once. They have `count` rows."""
     if len(pieces) == 1 and taken is None and isinstance(pieces[0][0], SparseColumns):
@@ -475,7 +476,9 @@ def _sparse_columns(
     return SparseColumns.of(count, parts)
 
 
-def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, run_ends: Positions | None) -> Column:
+def _column(
+    pieces: Sequence[_ColumnSlice], key: ColumnKey, taken: Positions | None, run_ends: Positions | None
+) -> Column:
     """The values at the positions `taken` in the joined pieces, or all values.
 
     If `run_ends` is given, it has the last position of each run of equal times. Only the last value of a run is kept.
@@ -492,7 +495,7 @@ def _column(pieces: Sequence[_Piece], key: ColumnKey, taken: Positions | None, r
     return Column(values[np.where(valid, latest, 0)], None if valid.all() else valid)
 
 
-def joined_column(pieces: Sequence[_Piece], key: ColumnKey) -> tuple[Values, Mask | None]:
+def joined_column(pieces: Sequence[_ColumnSlice], key: ColumnKey) -> tuple[Values, Mask | None]:
     """The values of one column in all pieces, and the rows with a value; None if all rows have one."""
     found = [(columns.get(key), low, high) for columns, low, high in pieces]
     values = [blank(high - low, key[1]) if column is None else column.values[low:high] for column, low, high in found]

@@ -9,8 +9,8 @@ from sys import intern
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import Values, object_array
 from iotdb_cluster.types.block import PLAIN_KINDS, CellKind, CellList, Packed

@@ -8,9 +8,9 @@ import numpy as np
 from iotdb_cluster.storage.columns.arrangement import CELLS_PER_VALUE, ShapedRows, arranged
 from iotdb_cluster.storage.columns.block_rows import Selection, filled_cells
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of, counts_of, text_buffers
+from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.cell_lists import CellArrays, bits_of
 from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import PLAIN_KINDS, Block, CellList, Packed
 from iotdb_cluster.types.schema import DataType

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import drive
@@ -93,7 +93,7 @@ class Return:
 
         async def run(data):
             offer = RemoteHistory.of(data, source.list_periods)
-            copy = StoreCopy(context_of(disk, source), GROUP, store, offer, STAGED, self.reports.append)
+            copy = CopyAttempt(context_of(disk, source), GROUP, store, offer, STAGED, self.reports.append)
             while not fetched or store.awaited is not None:
                 async with copy.staged(may_take_step) as result:
                     assert disk.used_bytes <= disk.capacity_bytes

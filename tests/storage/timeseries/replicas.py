@@ -4,8 +4,8 @@ import contextlib
 from types import SimpleNamespace
 
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
@@ -72,7 +72,7 @@ def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, rep
 
     async def run(data):
         offer = RemoteHistory.of(data, source.list_periods)
-        async with StoreCopy(context, GROUP, store, offer, directory, report).staged() as result:
+        async with CopyAttempt(context, GROUP, store, offer, directory, report).staged() as result:
             before_install()
             store.install(result.manifest, result.staged)
 

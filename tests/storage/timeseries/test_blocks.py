@@ -21,8 +21,8 @@ from iotdb_cluster.storage.columns.blocks import (
     packed_texts,
     rows_of,
 )
+from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.storage.columns.texts import Texts
 from iotdb_cluster.storage.columns.values import NATIVE, array_of, converted
 from iotdb_cluster.types.block import Block, BlockColumn

@@ -7,14 +7,14 @@ import pytest
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
-from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged
+from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged
 from iotdb_cluster.types.schema import DataType
 
 ROWS = 10
 NO_ROWS = DeviceRows((), np.zeros(0, np.int32), np.zeros(0, np.int64), {})
 
 
-def piece(read: list[str], device: str, first: int, step: int = 1) -> Piece:
+def piece(read: list[str], device: str, first: int, step: int = 1) -> UnreadPiece:
     """Rows of one device. Reading them adds their first key to `read`."""
 
     def rows() -> DeviceRows:
@@ -22,7 +22,7 @@ def piece(read: list[str], device: str, first: int, step: int = 1) -> Piece:
         times = np.arange(first, first + ROWS * step, step)
         return DeviceRows((device,), np.array([ROWS], np.int32), times, {("s", DataType.INT64): Column(times)})
 
-    return Piece((device, first), rows)
+    return UnreadPiece((device, first), rows)
 
 
 @pytest.mark.parametrize("devices", ["d", "de"])
@@ -41,14 +41,14 @@ def test_sources_that_follow_each_other_are_read_one_after_the_other(devices: st
 def test_pieces_that_begin_with_the_same_key_are_merged(row_target: int) -> None:
     """A piece whose rows were all deleted changes nothing."""
     read: list[str] = []
-    sources = [[Piece(("d", -5), lambda: NO_ROWS), piece(read, "d", 0, step=2)], [piece(read, "d", 0)]]
+    sources = [[UnreadPiece(("d", -5), lambda: NO_ROWS), piece(read, "d", 0, step=2)], [piece(read, "d", 0)]]
     parts = [rows.times.tolist() for rows in merged(sources, row_target)]
     assert [time for part in parts for time in part] == [*range(10), 10, 12, 14, 16, 18]
     assert max(map(len, parts)) <= max(row_target, 1)
 
 
 def test_a_source_that_ends_early_is_not_waited_for() -> None:
-    def none() -> Iterator[Piece]:
+    def none() -> Iterator[UnreadPiece]:
         yield from ()
 
     assert [] == list(merged([none(), none()], ROWS))

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
-from iotdb_cluster.cluster.datagroup.store_copy import StoreCopy
+from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
 from iotdb_cluster.cluster.transfer.range_sources import RangeUnavailable, at_hand
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import PathNotFound
@@ -49,7 +49,7 @@ class Group:
         context, store = context_of(self.receiver.disk, peers), self.receiver.store
 
         async def run(offer, helpers):
-            async with StoreCopy(context, GROUP, store, offer, STAGED, [].append, helpers=helpers).staged() as result:
+            async with CopyAttempt(context, GROUP, store, offer, STAGED, [].append, helpers=helpers).staged() as result:
                 store.install(result.manifest, result.staged)
 
         with nodes[2].offer() as of_leader, nodes[3].offer() as of_helper:

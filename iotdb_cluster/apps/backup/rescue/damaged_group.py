@@ -11,7 +11,7 @@ from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, timestamp_
 from iotdb_cluster.apps.backup.rescue.footers import with_series_of_files
 from iotdb_cluster.apps.backup.rescue.lenient_replay import LenientReplay
 from iotdb_cluster.apps.backup.rescue.logged_writes import written_times
-from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
+from iotdb_cluster.apps.backup.rescue.scratch_store import ReplayedGroup, ScratchStore, link_files
 from iotdb_cluster.cluster.controllers.startup.group_maker import BOOTSTRAP_ID, last_dropped, store_directory
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.protocol.payloads.moves import install_in, read_step
@@ -57,7 +57,7 @@ class GroupRescue:
         self._is_exact &= self._meta.has_first_table or bool(manifest.context)
         self._is_exact &= manifest.covered.index >= last_dropped(self._log.snapshot)
         covered = max(manifest.covered, BOOTSTRAP_ID)
-        copy = StoreCopy(self._scratch, self._copy, self._header, self._meta.state)
+        copy = ScratchStore(self._scratch, self._copy, self._header, self._meta.state)
         last_flush = self._last_flush(manifest)
         manifest = self._replay(copy, covered)
         self._report_log(covered, last_flush, manifest)
@@ -159,7 +159,7 @@ class GroupRescue:
 
     # -- the log
 
-    def _replay(self, copy: StoreCopy, covered: EntryId) -> Manifest:
+    def _replay(self, copy: ScratchStore, covered: EntryId) -> Manifest:
         entries = self._log.after(covered)
         lenient = LenientReplay(copy, entries, self._meta.state)
 

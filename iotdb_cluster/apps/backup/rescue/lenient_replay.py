@@ -17,7 +17,7 @@ from iotdb_cluster.apps.backup.rescue.logged_writes import (
     tables_in,
     wider_type_for,
 )
-from iotdb_cluster.apps.backup.rescue.store_copy import StoreCopy
+from iotdb_cluster.apps.backup.rescue.scratch_store import ScratchStore
 from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import RequestError
@@ -59,7 +59,7 @@ _POINTS_AT_ONCE = 65_536
 class LenientReplay:
     """`entries` are all that will be applied. A database of an unknown generation has `OLD_GENERATION`."""
 
-    def __init__(self, copy: StoreCopy, entries: Sequence[Entry], state: MetaState) -> None:
+    def __init__(self, copy: ScratchStore, entries: Sequence[Entry], state: MetaState) -> None:
         self._copy = copy
         self._store = copy.store
         self._entries = entries

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, rows_of_file, timestamp_text
-from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup
+from iotdb_cluster.apps.backup.rescue.scratch_store import ReplayedGroup
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory
 from iotdb_cluster.cluster.transfer.copy_plan import plan_copy

@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.copy_attempt import wait_for_job
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.datagroup.store_copy import wait_for_job
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory

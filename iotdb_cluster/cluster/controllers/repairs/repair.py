@@ -37,12 +37,12 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
     log_of,
     store_directory,
 )
+from iotdb_cluster.cluster.datagroup.copy_attempt import CheckFetched, CopyAttempt, StagedCopy
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import last_install
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.datagroup.snapshots import other_members
-from iotdb_cluster.cluster.datagroup.store_copy import CheckFetched, StagedCopy, StoreCopy
 from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import SpaceLimit
@@ -454,9 +454,9 @@ class RepairController:
         offer: RemoteHistory,
         helpers: Sequence[Helper],
         check: CheckFetched | None = None,
-    ) -> StoreCopy:
+    ) -> CopyAttempt:
         report = partial(self._maker.hooks.receiver.note_copy, group)
-        return StoreCopy(
+        return CopyAttempt(
             self._context,
             group,
             store,

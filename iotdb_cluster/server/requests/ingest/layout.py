@@ -15,9 +15,9 @@ from iotdb_cluster.storage.columns.arrangement import ShapedRows, arranged
 from iotdb_cluster.storage.columns.block_layouts import BlockLayout
 from iotdb_cluster.storage.columns.block_rows import divided_by_device, merged_blocks
 from iotdb_cluster.storage.columns.blocks import ENDS, Ends, counts_of
+from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.storage.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.formats import Feature, supports

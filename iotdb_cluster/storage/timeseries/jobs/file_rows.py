@@ -13,7 +13,14 @@ from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
-from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
+from iotdb_cluster.storage.timeseries.parquet.merging import (
+    Key,
+    UnreadPiece,
+    merged,
+    regrouped,
+    rows_between,
+    rows_within,
+)
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
@@ -35,7 +42,7 @@ def pieces_of(
     select: Select = lambda rows: rows,
     devices: frozenset[str] | None = None,
     columns: frozenset[ColumnKey] | None = None,
-) -> Iterator[Piece]:
+) -> Iterator[UnreadPiece]:
     """The rows of a file within a span of time, without deleted ones, by row group.
 
     With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
@@ -48,7 +55,7 @@ def pieces_of(
         return without_deleted(rows_within(select(rows), span), file.clean, deletions)
 
     for row_group in _row_groups_with(source, span, devices):
-        yield Piece(index.first_key_of(row_group), partial(read, row_group))
+        yield UnreadPiece(index.first_key_of(row_group), partial(read, row_group))
 
 
 def row_group_reader(

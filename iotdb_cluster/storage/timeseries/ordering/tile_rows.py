@@ -13,7 +13,7 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, even_runs
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
-from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged, rows_within
+from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.database import Indexed
@@ -97,7 +97,7 @@ class TileRows:
             self._check_stop()
             return self._widened.convert(_of_measurements(select_devices(rows, devices), names))
 
-        def pieces(source: Indexed) -> Iterator[Piece]:
+        def pieces(source: Indexed) -> Iterator[UnreadPiece]:
             # A row group may begin with other devices. It must not be read before its own rows are due.
             least_key = first_device, source[0].min_time
             for piece in pieces_of(opened, source, self._deletions, span, select, devices, columns):

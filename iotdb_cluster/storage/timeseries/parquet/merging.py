@@ -15,7 +15,7 @@ Key = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class UnreadPiece:
     """Sorted rows that are not read yet. None of them is before `first`, and `read` may return none at all."""
 
     first: Key
@@ -25,7 +25,7 @@ class Piece:
 class _Source:
     """The pieces of one source. `head` has the rows that were read and not yet merged."""
 
-    def __init__(self, pieces: Iterable[Piece]) -> None:
+    def __init__(self, pieces: Iterable[UnreadPiece]) -> None:
         self._pieces = iter(pieces)
         self._next = next(self._pieces, None)
         self.head: DeviceRows | None = None
@@ -58,7 +58,7 @@ class _Source:
         return head.slice(0, count)
 
 
-def merged(sources: Iterable[Iterable[Piece]], row_target: int) -> Iterator[DeviceRows]:
+def merged(sources: Iterable[Iterable[UnreadPiece]], row_target: int) -> Iterator[DeviceRows]:
     """Merge sorted sources. If several have a row of a device with one time, the last value of each column counts.
 
     A piece is read when its rows may be the next ones. So at most one piece of each source is in memory, and of sources

@@ -39,7 +39,7 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"))
 _SERIES_OF = attrgetter("path", "created", "template")
 """The series of a device, as values that never change."""
 
-_Piece = tuple[int, str, Collection[Measurement]]
+_CreatedSeries = tuple[int, str, Collection[Measurement]]
 """Series of a device that were created one after the other, from this position on."""
 
 Change = Sequence[Any]
@@ -132,7 +132,7 @@ def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, 
     return _runs_of_pieces((created, device, (measurement,)) for created, device, measurement in series)
 
 
-def _runs_of_pieces(pieces: Iterable[_Piece]) -> tuple[SeriesRun, ...]:
+def _runs_of_pieces(pieces: Iterable[_CreatedSeries]) -> tuple[SeriesRun, ...]:
     runs: list[tuple[int, tuple[Measurement, ...], list[str]]] = []
     for created, device, own in _joined_by_device(sorted(pieces, key=itemgetter(0))):
         if not runs or runs[-1][1] != own or runs[-1][0] + len(own) * len(runs[-1][2]) != created:
@@ -141,7 +141,7 @@ def _runs_of_pieces(pieces: Iterable[_Piece]) -> tuple[SeriesRun, ...]:
     return tuple([SeriesRun(created, own, tuple(devices)) for created, own, devices in runs])
 
 
-def _joined_by_device(pieces: Iterable[_Piece]) -> Iterator[tuple[int, str, tuple[Measurement, ...]]]:
+def _joined_by_device(pieces: Iterable[_CreatedSeries]) -> Iterator[tuple[int, str, tuple[Measurement, ...]]]:
     """Join the sorted pieces of one device that no other series lies between."""
     first, device = 0, ""
     joined: list[Measurement] = []
@@ -320,7 +320,7 @@ def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> 
     return _runs_of_pieces(piece for device in devices for piece in _pieces_of(*device))
 
 
-def _pieces_of(path: str, positions: Sequence[int], template: Template) -> Iterator[_Piece]:
+def _pieces_of(path: str, positions: Sequence[int], template: Template) -> Iterator[_CreatedSeries]:
     """Most devices need only one piece. One for each series would take more memory than the whole schema."""
     if type(positions) is range and len(positions) == len(template.measurements):
         yield positions[0], path, template.measurements.values()

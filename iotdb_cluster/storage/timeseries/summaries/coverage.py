@@ -7,7 +7,7 @@ from functools import cached_property
 
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.summaries.format import SourceFile
-from iotdb_cluster.storage.timeseries.summaries.silence import Piece, SilenceSearch, WantedPoints
+from iotdb_cluster.storage.timeseries.summaries.silence import SilenceSearch, SummarizedSpan, WantedPoints
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
 from iotdb_cluster.types.spans import Span, spans_without
 
@@ -38,20 +38,20 @@ class Coverage:
         return ~self._backward.first_possible(wanted, ~last, ~first)
 
     @cached_property
-    def _pieces(self) -> list[Piece]:
+    def _summarized(self) -> list[SummarizedSpan]:
         return [
-            Piece(*span, summary)
+            SummarizedSpan(*span, summary)
             for summary in self.summaries
             for span in spans_without(self.outdated.get(summary, ()), summary.index.first, summary.index.last)
         ]
 
     @cached_property
     def _forward(self) -> SilenceSearch:
-        return SilenceSearch(self._pieces, is_mirrored=False)
+        return SilenceSearch(self._summarized, is_mirrored=False)
 
     @cached_property
     def _backward(self) -> SilenceSearch:
-        mirrored = [Piece(~piece.last, ~piece.first, piece.summary) for piece in reversed(self._pieces)]
+        mirrored = [SummarizedSpan(~span.last, ~span.first, span.summary) for span in reversed(self._summarized)]
         return SilenceSearch(mirrored, is_mirrored=True)
 
     def updated(self, summaries: Sequence[Summary], earlier: FileSet, files: FileSet) -> "Coverage":

@@ -21,7 +21,7 @@ _REMEMBERED_SEARCHES = 4_096
 _BOUNDS = ("least", "greatest")
 
 
-class Piece(NamedTuple):
+class SummarizedSpan(NamedTuple):
     """Times at which a summary describes the files."""
 
     first: int
@@ -39,14 +39,14 @@ class WantedPoints(NamedTuple):
 
 
 class SilenceSearch:
-    """Searches ascending pieces forward in time. A search backward is the same search on mirrored times, `~time`.
+    """Searches ascending spans forward in time. A search backward is the same search on mirrored times, `~time`.
 
     A series that has been silent for years is absent from hundreds of summaries. So the end of such a sequence is
     remembered, and a dashboard that repeats its query pays for it once.
     """
 
-    def __init__(self, pieces: Sequence[Piece], *, is_mirrored: bool) -> None:
-        self._pieces = pieces
+    def __init__(self, spans: Sequence[SummarizedSpan], *, is_mirrored: bool) -> None:
+        self._spans = spans
         self._is_mirrored = is_mirrored
         self._ends = BoundedCache[tuple[int, bytes], int](_REMEMBERED_SEARCHES)
 
@@ -54,50 +54,52 @@ class SilenceSearch:
         """The first time from `first` on at which a file may have a wanted point. The search stops after `last`."""
         series: SeriesTable | None = None
         with suppress(SummaryUnusable):  # The caller then reads the files from that summary on.
-            while first <= last and (at := self._piece_at(first)) is not None:
+            while first <= last and (at := self._span_at(first)) is not None:
                 series = wanted.series() if series is None else series
-                piece = self._pieces[at]
-                _, numbers = piece.summary.series().namesakes(series)
+                span = self._spans[at]
+                _, numbers = span.summary.series().namesakes(series)
                 if not len(numbers):
-                    first = self._pieces[self._last_without(series, at)].last + 1
+                    first = self._spans[self._last_without(series, at)].last + 1
                     continue
-                time = self._first_in(piece._replace(first=first), series, numbers, wanted.values)
+                time = self._first_in(span._replace(first=first), series, numbers, wanted.values)
                 if time is not None:
                     return time
-                first = piece.last + 1
+                first = span.last + 1
         return first
 
-    def _first_in(self, piece: Piece, series: SeriesTable, numbers: Positions, values: Filter | None) -> int | None:
-        """The first time of a piece at which the stored series with these numbers may have a wanted point."""
-        summary = piece.summary
+    def _first_in(
+        self, span: SummarizedSpan, series: SeriesTable, numbers: Positions, values: Filter | None
+    ) -> int | None:
+        """The first time of a span at which the stored series with these numbers may have a wanted point."""
+        summary = span.summary
         if values is None or not _can_test_values(summary, numbers, series.keys[0]):
-            return self._first_of(piece, summary.runs(numbers))
+            return self._first_of(span, summary.runs(numbers))
         data_type = series.keys[0][1]
-        time = self._first_of(piece, _matching(summary.runs(numbers, _BOUNDS), values, data_type))
+        time = self._first_of(span, _matching(summary.runs(numbers, _BOUNDS), values, data_type))
         if time is None or summary.index.hours is None:
             return time
-        return self._first_of(piece, _matching(summary.runs(numbers, _BOUNDS, by_hour=True), values, data_type))
+        return self._first_of(span, _matching(summary.runs(numbers, _BOUNDS, by_hour=True), values, data_type))
 
-    def _first_of(self, piece: Piece, runs: RunStatistics) -> int | None:
+    def _first_of(self, span: SummarizedSpan, runs: RunStatistics) -> int | None:
         begins, ends = (~runs.last, ~runs.first) if self._is_mirrored else (runs.first, runs.last)
-        begins = begins[(ends >= piece.first) & (begins <= piece.last)]
-        return max(piece.first, int(begins.min())) if len(begins) else None
+        begins = begins[(ends >= span.first) & (begins <= span.last)]
+        return max(span.first, int(begins.min())) if len(begins) else None
 
-    def _piece_at(self, time: int) -> int | None:
-        at = bisect_right(self._pieces, time, key=attrgetter("first")) - 1
-        return at if at >= 0 and time <= self._pieces[at].last else None
+    def _span_at(self, time: int) -> int | None:
+        at = bisect_right(self._spans, time, key=attrgetter("first")) - 1
+        return at if at >= 0 and time <= self._spans[at].last else None
 
     def _last_without(self, series: SeriesTable, begin: int) -> int:
-        """The last of the pieces that follow one without a gap, and that have none of some series either."""
+        """The last of the spans that follow one without a gap, and that have none of some series either."""
         key = begin, _digest_of_table(series)
         end = self._ends.get(key)
         if end is not None:
             return end
-        pieces = self._pieces
-        lacking = {pieces[begin].summary.index.series_key}
+        spans = self._spans
+        lacking = {spans[begin].summary.index.series_key}
         end = begin
-        while end + 1 < len(pieces) and pieces[end].last + 1 == pieces[end + 1].first:
-            summary = pieces[end + 1].summary
+        while end + 1 < len(spans) and spans[end].last + 1 == spans[end + 1].first:
+            summary = spans[end + 1].summary
             if summary.index.series_key not in lacking and len(summary.series().namesakes(series)[1]):
                 break
             lacking.add(summary.index.series_key)

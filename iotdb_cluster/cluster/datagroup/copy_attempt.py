@@ -63,7 +63,7 @@ async def wait_for_job(context: Context, store: GroupStore) -> None:
         await pause(Deadline.after(clock, JOB_POLL_MS))
 
 
-class StoreCopy:
+class CopyAttempt:
     """One attempt to copy an offer. The next attempt goes on with the files below `directory`, whatever its source.
 
     `report` is called with the progress, and with the reason of a failure. `granted_bytes` may be used on a full disk,

@@ -50,7 +50,7 @@ def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str
                 target.write_bytes(read_stored(disk, str(path.relative_to(disk.root))))
 
 
-class StoreCopy:
+class ScratchStore:
     """The store in a directory that `link_files` has made. Raises `Corruption`."""
 
     def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
