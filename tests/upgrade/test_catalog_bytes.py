@@ -2,7 +2,7 @@
 
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_facts import DeletedRows, FileFacts, bucket_shares
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
+from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -30,7 +30,7 @@ STATES = ["CHANGED", "DEFERRED", "JOINED", "AWAITS_SWEEP", "TIDY"]
 PARTITIONS = [partition(number, PartitionState[name]) for number, name in enumerate(STATES)]
 CATALOG = Catalog(
     Manifest(databases=(DatabaseContent("root.sg"),), next_file=5, format=FORMAT_9),
-    {"root.sg": FileSet(StoreSettings(), [Page(PARTITIONS[:4]), Page(PARTITIONS[4:])])},
+    {"root.sg": FileSet(StoreSettings(), [CatalogPage(PARTITIONS[:4]), CatalogPage(PARTITIONS[4:])])},
 )
 
 FILES = {

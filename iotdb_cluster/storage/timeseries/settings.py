@@ -84,7 +84,7 @@ class StoreSettings:
     """Size of the cache of the indexes of files."""
     start_files: int = 64
     """A start verifies the footers of so many of the latest files, and loads their indexes."""
-    stretch_files: int = 32
+    batch_files: int = 32
     """A reader of a long range takes whole partitions with about so many files at a time."""
     summary_files: int = 64
     """A summary describes about so many files. Newer ones have none until they are as many."""

@@ -20,7 +20,7 @@ SETTINGS = StoreSettings(
     partitions_per_day=86_400_000 // DAY,
     partition_cells=DAY,
     start_files=0,
-    stretch_files=2,
+    batch_files=2,
     summary_files=4,
     summary_hour_points=1,
 )

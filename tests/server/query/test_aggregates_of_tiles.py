@@ -107,7 +107,7 @@ def test_scans_that_skip_bands_agree_with_readers_after_late_points_and_deletion
 
 @pytest.mark.parametrize("function", [Function.FIRST_VALUE, Function.LAST_VALUE])
 def test_a_search_from_an_end_goes_on_through_pages_of_one_device(function):
-    bench = pumps(**SMALL_SUMMARIES, stretch_files=2)
+    bench = pumps(**SMALL_SUMMARIES, batch_files=2)
     order_and_summarize(bench)
     series = wanted(["gone", *PUMPS[::-1]], "v", function)
     expected = results_of(by_readers(bench.store, series, (3, 30)), series)

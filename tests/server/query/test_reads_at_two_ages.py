@@ -241,14 +241,14 @@ def test_daily_sums_and_a_count_of_everything_open_only_the_files_that_have_no_s
         replace(EVERYTHING, rows=RowChoice.NEWEST),
     ],
 )
-def test_without_summaries_a_long_scan_holds_the_parts_of_one_stretch_at_a_time(scan, monkeypatch):
+def test_without_summaries_a_long_scan_holds_the_parts_of_one_batch_at_a_time(scan, monkeypatch):
     begin_table, file_counts = DatabaseReader._begin_table, []
 
-    def noting_files(reader, *stretch):
-        begin_table(reader, *stretch)
+    def noting_files(reader, *batch):
+        begin_table(reader, *batch)
         file_counts.append(len(reader._files))
 
     aged = plant(YOUNG, is_summarized=False)
     monkeypatch.setattr(DatabaseReader, "_begin_table", noting_files)
     assert answer_of(aged.started(), scan)
-    assert max(file_counts) <= aged.settings.stretch_files
+    assert max(file_counts) <= aged.settings.batch_files

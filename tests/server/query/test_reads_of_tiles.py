@@ -144,7 +144,7 @@ def test_one_series_costs_one_file_of_each_span(plant, device, name, is_scan, op
 @pytest.mark.parametrize("times_of_tag", [all_times, own_time])
 @pytest.mark.parametrize("limits", [{}, {"piece_cells": 4, "tile_group_rows": 3}, {"summary_runs": 20}])
 def test_summaries_count_the_rows_of_all_bands_once(times_of_tag, limits, opened):
-    bench = controller(times_of_tag, summary_files=2, stretch_files=1, hours_per_day=86_400_000 // 4, **limits)
+    bench = controller(times_of_tag, summary_files=2, batch_files=1, hours_per_day=86_400_000 // 4, **limits)
     order(bench)
     while write_next_summary(bench.store):
         pass
@@ -239,7 +239,7 @@ def test_a_window_exists_as_long_as_any_band_has_a_row_in_it(has_summaries):
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
 def test_groups_of_sparse_devices_keep_their_windows_without_values(seed):
     random = Random(seed)
-    limits = {"partition_cells": 96, "tile_cells": random.choice((16, 999)), "stretch_files": random.choice((2, 99))}
+    limits = {"partition_cells": 96, "tile_cells": random.choice((16, 999)), "batch_files": random.choice((2, 99))}
     summaries = {"summary_files": 2, "hours_per_day": 86_400_000 // 4, "summary_hour_points": random.choice((1, 99))}
     bench = controller(lambda _, times: [random.choice(times)], least_span_partitions=1, **limits, **summaries)
     devices = ["root.sg.plc", "root.sg.a", "root.sg.z"]

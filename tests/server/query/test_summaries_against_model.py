@@ -127,7 +127,7 @@ def test_reads_with_summaries_agree_with_the_model(seed, monkeypatch, answers):
         world.SETTINGS,
         partition_cells=4,
         index_cache_bytes=1 << 20,
-        stretch_files=1 + seed % 2,
+        batch_files=1 + seed % 2,
         summary_files=2 + seed % 3,
         summary_runs=20 if seed % 4 == 3 else 1_000,
         summary_hour_points=1,
@@ -171,7 +171,7 @@ def test_summaries_agree_with_the_model_while_buckets_move(seed, monkeypatch, an
         test_bucket_moves.SETTINGS,
         partition_cells=8,
         hours_per_day=86_400_000 // 2,
-        stretch_files=1,
+        batch_files=1,
         summary_files=1 + seed % 2,
         summary_hour_points=1,
     )

@@ -34,7 +34,7 @@ LIMITS = {
     "compact_at_deletions": (4,),
     "compacted_max_cells": (100,),
     "start_files": (1, 2),
-    "stretch_files": (1, 2),
+    "batch_files": (1, 2),
     "summary_files": (1, 1, 1, 2, 2, 3),
     "summary_runs": (20,),
     "summary_hour_points": (1, 1, 2),

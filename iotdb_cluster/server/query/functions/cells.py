@@ -1,4 +1,4 @@
-"""Cells: the stretches of time between all borders of some windows.
+"""Cells: the times between all borders of some windows.
 
 Cells never overlap, and leave no time out, whatever the windows do. The result of a window is the sum of its cells.
 """

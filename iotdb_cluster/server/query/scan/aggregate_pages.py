@@ -42,7 +42,7 @@ from iotdb_cluster.storage.timeseries.read.page_reader import (
     text_bytes_of,
 )
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.storage.timeseries.summaries.summary import SummaryUnusable
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
@@ -111,9 +111,9 @@ class _PageAggregator:
         if source is AggregateSource.ENDS:
             page = self._page_of_edges(limits, most_bins)
         elif source is AggregateSource.SUMMARIES:
-            page = self._page_of_summaries(limits, most_bins) or self._page_of_stretch(limits, most_bins)
+            page = self._page_of_summaries(limits, most_bins) or self._page_of_batch(limits, most_bins)
         else:
-            page = self._page_of_stretch(limits, most_bins)
+            page = self._page_of_batch(limits, most_bins)
         text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
         if len(page.times) > 1 and text_bytes > limits.text_bytes:
             raise TextsTooLong(len(page.times) * self._row_cells)
@@ -130,16 +130,16 @@ class _PageAggregator:
         """The number of devices in the first groups."""
         return int(np.append(self._group_starts, len(self._scan.devices))[group_count])
 
-    def _parts(self, stretch: Stretch, places: Positions | None = None) -> Positions:
-        parts = self._reader.parts(*stretch, places=places)
+    def _parts(self, batch: FileBatch, places: Positions | None = None) -> Positions:
+        parts = self._reader.parts(*batch, places=places)
         return parts if self._filter is None else self._filter.candidates(self._reader, parts)
 
-    def _page_of_stretch(self, limits: PageLimits, most_bins: int) -> DevicePage:
-        """Aggregate the first stretch of the range. The caller asks for the later ones."""
-        for stretch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
-            own, others = self._split_bands(stretch)
+    def _page_of_batch(self, limits: PageLimits, most_bins: int) -> DevicePage:
+        """Aggregate the first batch of the range. The caller asks for the later ones."""
+        for batch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
+            own, others = self._split_bands(batch)
             parts = self._parts(own)
-            if len(parts) or stretch.files:
+            if len(parts) or batch.files:
                 break
         else:
             return empty_page(len(self._scan.devices))
@@ -148,9 +148,9 @@ class _PageAggregator:
         elif (grid := self._grid_for_all(parts, others, limits, most_bins)) is not None:
             page = self._page_of_bands(parts, others, grid, limits)
         else:
-            page = self._page_of_parts(self._parts(stretch), limits, most_bins)
-        if page.resume is None and stretch.last < self._scan.last:
-            return replace(page, resume=stretch.last + 1)
+            page = self._page_of_parts(self._parts(batch), limits, most_bins)
+        if page.resume is None and batch.last < self._scan.last:
+            return replace(page, resume=batch.last + 1)
         return page
 
     def _page_of_parts(self, parts: Positions, limits: PageLimits, most_bins: int) -> DevicePage:
@@ -179,13 +179,13 @@ class _PageAggregator:
     def _measurements(self) -> list[str]:
         return sorted(self._pages.columns.used_measurements())
 
-    def _split_bands(self, stretch: Stretch) -> tuple[Stretch, Stretch]:
+    def _split_bands(self, batch: FileBatch) -> tuple[FileBatch, FileBatch]:
         """The files that the functions need, and those that can only show that a window has a row."""
         if self._functions[ROW]:
-            return stretch, stretch._replace(files=())
-        return split_bands(stretch, self._reader.devices, self._measurements)
+            return batch, batch._replace(files=())
+        return split_bands(batch, self._reader.devices, self._measurements)
 
-    def _grid_for_all(self, parts: Positions, others: Stretch, limits: PageLimits, most_bins: int) -> Grid | None:
+    def _grid_for_all(self, parts: Positions, others: FileBatch, limits: PageLimits, most_bins: int) -> Grid | None:
         """The windows in which some parts or other bands may have rows. None if that is too much for one page."""
         most_windows = most_bins // len(self._group_starts)
         cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * self._read_columns
@@ -200,13 +200,13 @@ class _PageAggregator:
         grid, grid_last = self._windows_from(first, last, most_windows)
         return grid if last <= grid_last else None
 
-    def _page_of_bands(self, parts: Positions, others: Stretch, grid: Grid, limits: PageLimits) -> DevicePage:
+    def _page_of_bands(self, parts: Positions, others: FileBatch, grid: Grid, limits: PageLimits) -> DevicePage:
         bins = Bins(self._group_of, len(self._group_starts), grid.count)
         tables = self._exact_tables(parts, bins, grid, limits)
         self._fill_empty_windows(others, grid, limits, tables[ROW])
         return self._page_of([tables], bins, _Extent(len(self._scan.devices), grid))
 
-    def _fill_empty_windows(self, others: Stretch, grid: Grid, limits: PageLimits, rows: GroupTable) -> None:
+    def _fill_empty_windows(self, others: FileBatch, grid: Grid, limits: PageLimits, rows: GroupTable) -> None:
         if others.files:
             for parts in filter(len, parts_for_empty_windows(self._reader, others, rows, grid, self._group_of)):
                 self._fill(parts, grid, limits, [rows])
@@ -233,14 +233,14 @@ class _PageAggregator:
         kinds = [{ROW, *keys} for keys in columns.chosen]
         is_in_page = self._group_of < bins.group_count
         lacking = {key: np.array([key in kind for kind in kinds])[kind_of] & is_in_page for key in tables}
-        spans = self._reader.spans(
+        batches = self._reader.growing_batches(
             self._scan.first, last, lambda: self._series_of(lacking), newest_first=of_end <= OF_NEWEST
         )
-        for span in spans:
+        for batch in batches:
             self._pages.check()
             unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
             places = np.flatnonzero(reduce(or_, lacking.values()))
-            own, others = self._split_bands(span)
+            own, others = self._split_bands(batch)
             self._fill(self._parts(own, places), Grid(1), limits, unfinished)
             self._fill_empty_windows(others, Grid(1), limits, tables[ROW])
             for table in unfinished:
@@ -284,8 +284,8 @@ class _PageAggregator:
         tables = _tables_for(without_end_values(self._functions), bins)
         places = np.flatnonzero(self._group_of < group_count)
 
-        def add_files(stretch: Stretch) -> None:
-            own, others = self._split_bands(stretch)
+        def add_files(batch: FileBatch) -> None:
+            own, others = self._split_bands(batch)
             if len(parts := self._parts(own, places)):
                 self._fill(parts, grid, limits, list(tables.values()))
             self._fill_empty_windows(others, grid, limits, tables[ROW])

@@ -13,24 +13,24 @@ from iotdb_cluster.server.query.scan.group_tables import GroupTable
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 
 _GROWTH = 4
 """Each step reads so many times more bands. One is mostly enough, but only all of them can prove a gap."""
 
 
-def split_bands(stretch: Stretch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[Stretch, Stretch]:
+def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[FileBatch, FileBatch]:
     """The files that may have one of some sorted measurements, and the tiles that have none."""
     own: list[DataFile] = []
     others: list[DataFile] = []
-    for file in stretch.files:
+    for file in batch.files:
         is_other = file.is_tile and not _may_have(file, devices, measurements)
         (others if is_other else own).append(file)
-    return stretch._replace(files=own), stretch._replace(files=others)
+    return batch._replace(files=own), batch._replace(files=others)
 
 
 def parts_for_empty_windows(
-    reader: DatabaseReader, others: Stretch, rows: GroupTable, grid: Grid, group_of: Positions
+    reader: DatabaseReader, others: FileBatch, rows: GroupTable, grid: Grid, group_of: Positions
 ) -> Iterator[Positions]:
     """The parts that may fill an empty bin of `rows`. The caller adds each table of them before it takes the next.
 

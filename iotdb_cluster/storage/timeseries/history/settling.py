@@ -6,10 +6,10 @@ from itertools import takewhile, zip_longest
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_from
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
+from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
 from iotdb_cluster.types.precision import GREATEST_TIME
 
-_PageState = tuple[Page | None, bytes, tuple[Deletion, ...]]
+_PageState = tuple[CatalogPage | None, bytes, tuple[Deletion, ...]]
 """What else the checksums of a page's periods depend on: the next page, the widened series, and its deletions."""
 
 
@@ -23,7 +23,7 @@ class SettledPeriods:
     def __init__(self) -> None:
         self._settled: FileSet | None = None
         self._latest: FileSet | None = None
-        self._complete: dict[Page, _PageState] = {}
+        self._complete: dict[CatalogPage, _PageState] = {}
 
     def begin_round(self, files: FileSet) -> None:
         self._settled = self._latest
@@ -57,7 +57,7 @@ class SettledPeriods:
 
 
 def _beginning_in(
-    page: Page, following: Page | None, files: FileSet, deletions: Sequence[Deletion]
+    page: CatalogPage, following: CatalogPage | None, files: FileSet, deletions: Sequence[Deletion]
 ) -> Iterator[Period]:
     last = GREATEST_TIME if following is None else following.min_time - 1
     periods = takewhile(lambda period: period.first <= last, periods_from(files, deletions, page.min_time))

@@ -23,7 +23,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     select_for_file,
     split_layout,
 )
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
+from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.merging import rows_within
@@ -63,7 +63,7 @@ class FlushTask:
     """Input and result of a flush. `base` is the root of the new catalog, without the schema changes."""
 
     base: Manifest
-    page_files: Mapping[Page, PageFile]
+    page_files: Mapping[CatalogPage, PageFile]
     databases: tuple[DatabaseToFlush, ...]
     schema_changes: Iterable[Change]
     version: int

@@ -22,7 +22,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import (
     FileFacts,
     bucket_shares,
 )
-from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
+from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import (
     CATALOG_VERSION,
     MANIFEST_FILE,
@@ -78,7 +78,7 @@ class Catalog:
 
     root: Manifest
     file_sets: Mapping[str, FileSet]
-    page_files: Mapping[Page, PageFile] = field(default_factory=dict)
+    page_files: Mapping[CatalogPage, PageFile] = field(default_factory=dict)
 
     @classmethod
     def of(cls, manifest: Manifest, settings: StoreSettings) -> "Catalog":
@@ -126,7 +126,7 @@ def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
         save_manifest(disk, directory, saved.plain())
         return saved
     next_file = root.next_file
-    page_files: dict[Page, PageFile] = {}
+    page_files: dict[CatalogPage, PageFile] = {}
     for path in sorted(catalog.file_sets):
         for page in catalog.file_sets[path].pages[:-1]:
             if page in catalog.page_files:
@@ -139,7 +139,7 @@ def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
     return saved
 
 
-def _write_page(disk: Disk, directory: str, name: str, page: Page) -> PageFile:
+def _write_page(disk: Disk, directory: str, name: str, page: CatalogPage) -> PageFile:
     data = json.dumps(_page_json(page), separators=(",", ":")).encode("ascii")
     disk.write_durably(f"{directory}/{name}", data)
     return PageFile(name, len(data), zlib.crc32(data))
@@ -157,7 +157,7 @@ def _root_text(catalog: Catalog) -> Iterator[str]:
     yield "]}\n"
 
 
-def _page_json(page: Page) -> dict[str, Any]:
+def _page_json(page: CatalogPage) -> dict[str, Any]:
     """Files name their shares of buckets by a position, because most have the same."""
     places: dict[BucketShares, int] = {}
 
@@ -211,31 +211,33 @@ def _load_intact(
     if root is None or listed is None:
         return root, []
     file_sets: dict[str, FileSet] = {}
-    page_files: dict[Page, PageFile] = {}
+    page_files: dict[CatalogPage, PageFile] = {}
     lost_pages: list[LostPage] = []
     try:
         with decoding_json():
             for database, entries in zip(root.databases, listed, strict=True):
                 files = list(map(_page_file, entries[:-1]))
                 pages = [_load_page(disk, directory, database.path, file) for file in files]
-                page_files |= {page: file for page, file in zip(pages, files, strict=True) if isinstance(page, Page)}
+                page_files |= {
+                    page: file for page, file in zip(pages, files, strict=True) if isinstance(page, CatalogPage)
+                }
                 pages += [_page(database.path, entry) for entry in entries[-1:]]
                 lost_pages += _lost_among(database.path, pages)
-                file_sets[database.path] = FileSet(settings, [page for page in pages if isinstance(page, Page)])
+                file_sets[database.path] = FileSet(settings, [page for page in pages if isinstance(page, CatalogPage)])
                 _check_order(file_sets[database.path].partitions())
     except MalformedInput as error:
         raise Corruption(f"{directory}/{MANIFEST_FILE}", 0, error.message) from error
     return Catalog(root, file_sets, page_files), lost_pages
 
 
-def _load_page(disk: Disk, directory: str, database: str, file: PageFile) -> Page | Corruption:
+def _load_page(disk: Disk, directory: str, database: str, file: PageFile) -> CatalogPage | Corruption:
     try:
         return _page(database, json.loads(read_page(disk, directory, file)))
     except Corruption as damage:
         return damage
 
 
-def _lost_among(database: str, pages: Iterable[Page | Corruption]) -> Iterator[LostPage]:
+def _lost_among(database: str, pages: Iterable[CatalogPage | Corruption]) -> Iterator[LostPage]:
     """The last page of a database is in the root, so an intact page follows each damaged one."""
     first = LEAST_TIME
     damaged: list[Corruption] = []
@@ -295,7 +297,7 @@ def _page_file(entry: list[Any]) -> PageFile:
     return PageFile(name, whole_number(size), whole_number(crc32))
 
 
-def _page(database: str, found: dict[str, Any]) -> Page:
+def _page(database: str, found: dict[str, Any]) -> CatalogPage:
     shares = [bucket_shares(*map(base64.b64decode, each)) for each in found["shares"]]
     partitions: list[Partition] = []
     for first, last, state, entries in found["partitions"]:
@@ -303,7 +305,7 @@ def _page(database: str, found: dict[str, Any]) -> Page:
         if not files or not all(first <= file.min_time <= last for file in files):
             raise ValueError(f"a partition of {database} that does not suit its files")
         partitions.append(Partition(whole_number(first), whole_number(last), files, PartitionState(state)))
-    return Page(partitions)
+    return CatalogPage(partitions)
 
 
 def _facts(entry: list[Any] | None, shares: list[BucketShares]) -> FileFacts | None:

@@ -37,7 +37,7 @@ from iotdb_cluster.types.spans import Span
 _FIRST = attrgetter("first")
 
 
-class Page:
+class CatalogPage:
     """Consecutive partitions, with sums that let most questions skip all of their files. It never changes."""
 
     def __init__(self, partitions: Iterable[Partition]) -> None:
@@ -95,7 +95,7 @@ class FileSet:
     crosses a border.
     """
 
-    def __init__(self, settings: StoreSettings, pages: Iterable[Page] = ()) -> None:
+    def __init__(self, settings: StoreSettings, pages: Iterable[CatalogPage] = ()) -> None:
         self.settings = settings
         self.pages = tuple(pages)
 
@@ -140,7 +140,7 @@ class FileSet:
         """For each page, the last time of all files up to its own."""
         return list(accumulate([page.max_time for page in self.pages], max))
 
-    def pages_between(self, first: int, last: int) -> list[Page]:
+    def pages_between(self, first: int, last: int) -> list[CatalogPage]:
         """The pages whose files may have times from `first` to `last`, in order of time."""
         near = self.pages[bisect_left(self._reach, first) : bisect_right(self.pages, last, key=_FIRST)]
         return [page for page in near if page.max_time >= first]
@@ -353,7 +353,7 @@ class FileSet:
             changed.setdefault(self._page_at(partition.first), []).append(partition)
         if not changed:
             return self
-        pages: list[Page] = []
+        pages: list[CatalogPage] = []
         done = 0
         for at in sorted(changed):
             pages += self.pages[done:at]
@@ -363,7 +363,7 @@ class FileSet:
         return FileSet(self.settings, [*pages, *self.pages[done:]])
 
 
-def _append_pages(pages: list[Page], partitions: list[Partition], most_files: int) -> None:
+def _append_pages(pages: list[CatalogPage], partitions: list[Partition], most_files: int) -> None:
     """Add partitions after some pages. A page has at most `most_files`, unless one partition has more.
 
     A full page is cut into halves, and two neighbours that fill only a half are joined. So no page is cut and joined
@@ -375,11 +375,11 @@ def _append_pages(pages: list[Page], partitions: list[Partition], most_files: in
     if pages and len(pages[-1].files) + count <= most_files // 2:
         partitions = [*pages.pop().partitions, *partitions]
     if count <= most_files:
-        pages.append(Page(partitions))
+        pages.append(CatalogPage(partitions))
         return
     begin = filled = 0
     for end, partition in enumerate(partitions, 1):
         filled += len(partition.files)
         if filled >= most_files // 2 or end == len(partitions):
-            pages.append(Page(partitions[begin:end]))
+            pages.append(CatalogPage(partitions[begin:end]))
             begin, filled = end, 0

@@ -42,7 +42,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits, deletion_lookup
 from iotdb_cluster.storage.timeseries.read.overlaps import Overlaps, by_device
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch, Timeline
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
@@ -53,14 +53,14 @@ from iotdb_cluster.types.spans import Span
 Wanted = Callable[[], SeriesTable]
 """Tells which series a walk still looks for."""
 
-_PARTS_OF_A_STRETCH = 1 << 18
-"""With very many devices, a stretch has fewer files, so that its table of parts takes about 20 MB at most."""
+_PARTS_OF_A_FILE_BATCH = 1 << 18
+"""With very many devices, a file batch has fewer files, so that its table of parts takes about 20 MB at most."""
 
 
 class DatabaseReader:
     """Some devices of one database as they were when the reader was opened.
 
-    A table of parts takes memory for each device in each file. So a caller asks for the parts of one stretch of time
+    A table of parts takes memory for each device in each file. So a caller asks for the parts of one batch of files
     after the other (`walk`, `spans`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
     """
 
@@ -112,27 +112,27 @@ class DatabaseReader:
 
     def walk(
         self, first: int, last: int, wanted: Wanted | None = None, *, newest_first: bool = False
-    ) -> Iterator[Stretch]:
-        """Divide a range of times into stretches whose parts fit into memory. See `Timeline.walk`."""
-        most_files = min(self.timeline.files.settings.stretch_files, 1 + _PARTS_OF_A_STRETCH // len(self.devices))
+    ) -> Iterator[FileBatch]:
+        """Divide a range of times into file batches whose parts fit into memory. See `Timeline.walk`."""
+        most_files = min(self.timeline.files.settings.batch_files, 1 + _PARTS_OF_A_FILE_BATCH // len(self.devices))
         points = None if wanted is None else WantedPoints(wanted)
         return self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files)
 
-    def spans(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[Stretch]:
-        """Like `walk`, for a search that mostly ends early. Each span meets about twice as many new sources."""
-        for stretch in self.walk(first, last, wanted, newest_first=newest_first):
-            needed = stretch._replace(files=()) if self._is_deleted(stretch, wanted) else stretch
+    def growing_batches(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[FileBatch]:
+        """Like `walk`, for a search that mostly ends early. Each batch meets about twice as many new sources."""
+        for file_batch in self.walk(first, last, wanted, newest_first=newest_first):
+            needed = file_batch._replace(files=()) if self._is_deleted(file_batch, wanted) else file_batch
             for span in _growing_spans(needed, self._blocks, newest_first=newest_first):
                 yield needed.narrowed(*span)
 
-    def _is_deleted(self, stretch: Stretch, wanted: Wanted) -> bool:
-        """True if each wanted series has a deletion that hides all its points in the files of a stretch."""
-        if not stretch.files or not self.lookup.has_any_between(stretch.first, stretch.last):
+    def _is_deleted(self, file_batch: FileBatch, wanted: Wanted) -> bool:
+        """True if each wanted series has a deletion that hides all its points in the files of a batch."""
+        if not file_batch.files or not self.lookup.has_any_between(file_batch.first, file_batch.last):
             return False
-        first = max(stretch.first, min(file.min_time for file in stretch.files))
-        last = min(stretch.last, max(file.max_time for file in stretch.files))
+        first = max(file_batch.first, min(file.min_time for file in file_batch.files))
+        last = min(file_batch.last, max(file.max_time for file in file_batch.files))
         # A file that has applied a deletion may have newer points at its times.
-        clean = max(file.clean for file in stretch.files)
+        clean = max(file.clean for file in file_batch.files)
         deleted: set[tuple[str, str]] = set()
         for hits in self.lookup.hits_of_devices(clean, first, last, np.arange(len(self.devices))):
             whole = hits.where((hits.since <= first) & (hits.until >= last))
@@ -158,7 +158,7 @@ class DatabaseReader:
         """The parts with times between two times, both included. With `places`, only those of these devices.
 
         `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
-        The caller may name the `files` of a stretch.
+        The caller may name the `files` of a batch.
         """
         self._begin_table(first, last, files)
         places = np.arange(len(self.devices)) if places is None else places
@@ -189,11 +189,11 @@ class DatabaseReader:
         table = self._with_sorted_memory(np.concatenate(tables), first, last)
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
-    def stored_parts(self, stretch: Stretch, places: Positions) -> Iterator[tuple[Source, Positions]]:
+    def stored_parts(self, file_batch: FileBatch, places: Positions) -> Iterator[tuple[Source, Positions]]:
         """The parts of each source by itself, for an estimate. Newer sources may replace their points."""
-        self._begin_table(*stretch)
+        self._begin_table(*file_batch)
         for number, source in enumerate(self._sources):
-            if len(parts := self._parts_in(number, places, stretch.first, stretch.last)):
+            if len(parts := self._parts_in(number, places, file_batch.first, file_batch.last)):
                 yield source, parts
 
     @property
@@ -466,9 +466,9 @@ class DatabaseReader:
         return column_bytes * (columns + 1) <= self.cache.limit_bytes
 
 
-def _growing_spans(stretch: Stretch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
-    """Divide the times of a stretch from one end on, at the first, second, fourth and so on of its sources."""
-    first, last, files = stretch
+def _growing_spans(file_batch: FileBatch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
+    """Divide the times of a file batch from one end on, at the first, second, fourth and so on of its sources."""
+    first, last, files = file_batch
     sources: list[DataFile | BlockSource] = [*files, *blocks]
     sources = [each for each in sources if each.min_time <= last and first <= each.max_time]
     edges = sorted([each.max_time if newest_first else each.min_time for each in sources], reverse=newest_first)

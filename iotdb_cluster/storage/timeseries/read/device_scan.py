@@ -89,10 +89,10 @@ class DeviceScanner:
             return self._page_of(pages, pages.reader.parts(first, last), limits)
         extent = page_extent(pages, limits, first, last)
         (places,) = (pages.in_request < extent.device_count).nonzero()
-        page = self._page_of(pages, pages.reader.parts(*extent.stretch, places=places), limits)
+        page = self._page_of(pages, pages.reader.parts(*extent.batch, places=places), limits)
         if page.resume is not None or len(page.counts) < extent.device_count:
             return page
-        resume = extent.stretch.last + 1 if extent.stretch.last < last else None
+        resume = extent.batch.last + 1 if extent.batch.last < last else None
         return replace(page, counts=page.counts[: extent.device_count], resume=resume)
 
     def _page_of(self, pages: PageReader, parts: Positions, limits: PageLimits) -> DevicePage:
@@ -126,8 +126,8 @@ def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
     """The parts with the newest row of each device. Those of silent devices may lie years before the others."""
     has_row, newest = search.newest_times()
     (places,) = has_row[pages.in_request].nonzero()
-    stretch = pages.reader.timeline.at_times(np.unique(newest[has_row]).tolist())
-    parts = pages.reader.parts(*stretch, places=places)
+    batch = pages.reader.timeline.at_times(np.unique(newest[has_row]).tolist())
+    parts = pages.reader.parts(*batch, places=places)
     times = newest[pages.in_request[parts[:, DEVICE]]]
     return between(parts, times, times)
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
-from iotdb_cluster.storage.timeseries.read.series_segments import file_segments, stretches_of
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.series_segments import file_batches_of, file_segments
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 
 _EXACT_FILES = 512
 
@@ -36,14 +36,14 @@ def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Ex
     files: set[str] = set()
     rows = 0
     share_of_kinds: dict[int | None, float] = {}
-    stretches = stretches_of(view, first, last)
-    overlapping = {file.name: file for stretch in stretches for file in stretch.files}
+    batches = file_batches_of(view, first, last)
+    overlapping = {file.name: file for batch in batches for file in batch.files}
     for number, file in enumerate(overlapping.values()):
         if number < _EXACT_FILES or number % _EXACT_FILES == 0:
             share_of_kinds.clear()
         kind = None if file.facts is None else file.facts.kind
         if kind not in share_of_kinds:
-            sources = (each.source for each in file_segments(view, access, Stretch(first, last, [file])))
+            sources = (each.source for each in file_segments(view, access, FileBatch(first, last, [file])))
             parts = {each.part for each in sources if isinstance(each, WholePart)}
             share_of_kinds[kind] = sum([part.rows for part in parts]) / file.rows
         if share_of_kinds[kind]:

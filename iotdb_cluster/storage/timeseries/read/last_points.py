@@ -24,7 +24,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     FileSource,
 )
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existing_rows, visible_columns
 from iotdb_cluster.types.schema import DataType
 
@@ -103,19 +103,19 @@ class LastPointSearch:
         def still_wanted() -> SeriesTable:
             return series.take(lacking)
 
-        for stretch in reader.walk(self.first, self.last, still_wanted, newest_first=True):
+        for batch in reader.walk(self.first, self.last, still_wanted, newest_first=True):
             # Most series have a value in the newest rows of their device.
             for choose_parts in (reader.last_parts, reader.parts):
-                self._search_stretch(reader, in_table, stretch, lacking, choose_parts)
+                self._search_batch(reader, in_table, batch, lacking, choose_parts)
                 lacking = lacking[~points.is_found[lacking if decided_by is None else decided_by[lacking]]]
                 if not len(lacking):
                     return
 
-    def _search_stretch(
+    def _search_batch(
         self,
         reader: DatabaseReader,
         in_table: Positions,
-        stretch: Stretch,
+        batch: FileBatch,
         wanted: Positions,
         choose_parts: Callable[..., Positions],
     ) -> None:
@@ -123,7 +123,7 @@ class LastPointSearch:
         series = self.points.series
         counts = np.bincount(series.device_of[wanted], minlength=len(series.devices))
         starts = counts.cumsum() - counts
-        chunks = reader.chunks(choose_parts(*stretch, places=np.flatnonzero(counts[in_table])))
+        chunks = reader.chunks(choose_parts(*batch, places=np.flatnonzero(counts[in_table])))
         # With the newest chunks first, most of the older ones cannot have a later point.
         for chunk in sorted(chunks, key=lambda chunk: int(chunk.parts[:, LAST].max()), reverse=True):
             self.check()

@@ -13,7 +13,7 @@ from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NO_PARTS, SOURCE, WHOLE
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns
 from iotdb_cluster.types.precision import GREATEST_TIME
 
@@ -23,13 +23,13 @@ class OrderedChunks:
 
     def __init__(self, reader: DatabaseReader, first: int, last: int, check: Callable[[], None]) -> None:
         self._reader = reader
-        self._stretches = list(reader.walk(first, last, reader.rows_of))
+        self._batches = list(reader.walk(first, last, reader.rows_of))
         is_unordered = np.zeros(len(reader.devices), np.bool_)
         self._first_parts = NO_PARTS
-        """The table of the first stretch. It is made last, so that `pages` can begin with it."""
-        for stretch in reversed(self._stretches):
+        """The table of the first batch. It is made last, so that `pages` can begin with it."""
+        for batch in reversed(self._batches):
             check()
-            parts = self._first_parts = self._parts_of(stretch)
+            parts = self._first_parts = self._parts_of(batch)
             device, begins, ends = parts[np.argsort(parts[:, DEVICE], kind="stable")][:, (DEVICE, FIRST, LAST)].T
             is_unordered[device[1:][(device[1:] == device[:-1]) & (begins[1:] <= ends[:-1])]] = True
         self._is_unordered = is_unordered
@@ -38,15 +38,15 @@ class OrderedChunks:
 
     def pages(self, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
         """Some devices, and their next rows. A row may lack a value in all of these columns. Call it only once."""
-        for number, stretch in enumerate(self._stretches):
-            parts = self._parts_of(stretch) if number else self._first_parts
+        for number, batch in enumerate(self._batches):
+            parts = self._parts_of(batch) if number else self._first_parts
             yield from self._pages_of(parts[~self._is_unordered[parts[:, DEVICE]]], keys)
 
-    def _parts_of(self, stretch: Stretch) -> Positions:
-        return _by_start_of_source(self._reader.parts(*stretch))
+    def _parts_of(self, batch: FileBatch) -> Positions:
+        return _by_start_of_source(self._reader.parts(*batch))
 
     def _pages_of(self, table: Positions, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
-        keep = len(self._stretches) == 1 and self._reader.fits_cache(table, len(keys))
+        keep = len(self._batches) == 1 and self._reader.fits_cache(table, len(keys))
         for chunk in self._reader.chunks(table):
             parts = chunk.parts
             begins, ends = parts[:, BEGIN], parts[:, END]

@@ -8,7 +8,7 @@ from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FileSource
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.types.devices import RowChoice
 
 TESTED_PAGES = 16
@@ -22,7 +22,7 @@ class PageExtent(NamedTuple):
     """The first devices of a request, and the files with their rows. Only a single device ends before the range."""
 
     device_count: int
-    stretch: Stretch
+    batch: FileBatch
 
 
 def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) -> PageExtent:
@@ -46,9 +46,9 @@ def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) ->
         return reader.rows_of(np.flatnonzero(pages.in_request < count))
 
     index_bytes = 0
-    for stretch in reader.walk(first, last, wanted):
+    for batch in reader.walk(first, last, wanted):
         pages.check()
-        for source, parts in reader.stored_parts(stretch, np.flatnonzero(pages.in_request < count)):
+        for source, parts in reader.stored_parts(batch, np.flatnonzero(pages.in_request < count)):
             devices = pages.in_request[parts[:, DEVICE]]
             np.add.at(rows, devices, parts[:, END] - parts[:, BEGIN])
             if isinstance(source, FileSource):
@@ -64,9 +64,9 @@ def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) ->
             files = {name: each for name, each in files.items() if each.first_device < count}
             index_bytes = sum([each.index_bytes for each in files.values()])
         if not fitting:
-            last = stretch.last
+            last = batch.last
             break
-    return PageExtent(count, Stretch.of(first, last, [each.file for each in files.values()]))
+    return PageExtent(count, FileBatch.of(first, last, [each.file for each in files.values()]))
 
 
 class _NeededFile(NamedTuple):

@@ -42,9 +42,11 @@ class RowSearch:
         if limit.count > SCAN_MAX_LIMIT:
             return self._first, self._last
         ranking = _Ranking(limit)
-        for span in self._reader.spans(self._first, self._last, self._reader.rows_of, newest_first=limit.is_newest):
+        for batch in self._reader.growing_batches(
+            self._first, self._last, self._reader.rows_of, newest_first=limit.is_newest
+        ):
             self._pages.check()
-            parts = self._reader.parts(*span)
+            parts = self._reader.parts(*batch)
             ranking.expect(self._certain(parts)[:, LAST if limit.is_newest else FIRST])
             for _, times in self._rows(parts, limit, ranking.better_parts):
                 ranking.add(times)
@@ -74,9 +76,9 @@ class RowSearch:
         def still_wanted() -> SeriesTable:
             return reader.rows_of(lacking)
 
-        for span in reader.spans(self._first, self._last, still_wanted, newest_first=True):
+        for batch in reader.growing_batches(self._first, self._last, still_wanted, newest_first=True):
             self._pages.check()
-            parts = self._reader.parts(*span, places=lacking)
+            parts = self._reader.parts(*batch, places=lacking)
             certain = self._certain(parts)
             note(in_request[certain[:, DEVICE]], certain[:, LAST])
             for devices, times in self._rows(parts, _ONE_NEWEST, later_parts):
@@ -125,7 +127,7 @@ class RowSearch:
     ) -> Iterator[Positions]:
         """Divide parts by time: about a page of rows first, and then twice as long in each step.
 
-        Parts that share rows must be merged, and the bands of a device do so for a whole span.
+        Parts that share rows must be merged, and the bands of a device do so for a whole partition.
         """
         length = 0
         while len(parts := narrowed(parts)):

@@ -21,7 +21,7 @@ BATCH_MAX_BYTES = 16 * 1024 * 1024
 class SeriesReader:
     """Reads a series in batches, as it was when the reader was opened. For one thread at a time.
 
-    It holds the segments of one stretch of time. Without `segments`, it is the empty reader of an unknown series.
+    It holds the segments of one batch of files. Without `segments`, it is the empty reader of an unknown series.
     """
 
     def __init__(self, segments: SeriesSegments | None = None, condition: Filter | None = None) -> None:
@@ -43,8 +43,8 @@ class SeriesReader:
         if self._segments is None:
             return []
         data_type = self._segments.data_type
-        stretches = self._segments.by_stretch(condition)
-        return spans_without([span for own in stretches for span in matching_spans(own, condition, data_type)])
+        file_batches = self._segments.by_file_batch(condition)
+        return spans_without([span for own in file_batches for span in matching_spans(own, condition, data_type)])
 
     def skip(self, spans: Iterable[Span]) -> None:
         """Once, before the first read: the caller will drop all points in these spans. Replaced ones may come there."""
@@ -114,7 +114,7 @@ def _pieces_of(
     """It is no method, because a reader in a cycle of references would release its files late."""
     if segments is None:
         return
-    for own in segments.by_stretch(condition, needed):
+    for own in segments.by_file_batch(condition, needed):
         if condition is None:
             yield from pieces_in_order(own)
         else:

@@ -1,4 +1,4 @@
-"""Finds the points of one series in the files and the memory of a view, a stretch of time after the other."""
+"""Finds the points of one series in the files and the memory of a view, one batch of files after the other."""
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
 from iotdb_cluster.storage.timeseries.read.pieces import Segment, WholePart
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch, Timeline
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import WideningReader
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.filters import Filter
@@ -26,7 +26,7 @@ Point = tuple[int, Value]
 """Time and value."""
 
 _FIRST_FILES = 2
-"""Many readers want only the first or the last points of their range. So they begin with a short stretch."""
+"""Many readers want only the first or the last points of their range. So they begin with a short batch."""
 
 
 class SeriesSegments:
@@ -39,18 +39,18 @@ class SeriesSegments:
         self._span = first, last
         self._in_memory = [memory.points(first, last) for memory in view.memory]
 
-    def by_stretch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[list[Segment]]:
-        """A list for each stretch, with the segments that meet one of the ascending `needed` spans, or with all.
+    def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[list[Segment]]:
+        """A list for each batch, with the segments that meet one of the ascending `needed` spans, or with all.
 
         Files are left out where summaries show that no point matches `values`.
         """
-        for stretch in stretches_of(self._view, *self._span, values=values):
-            files = stretch.files
+        for batch in file_batches_of(self._view, *self._span, values=values):
+            files = batch.files
             if needed is not None:
                 files = [file for file in files if meets(needed, file.min_time, file.max_time)]
-            segments = list(file_segments(self._view, self._access, stretch._replace(files=files)))
+            segments = list(file_segments(self._view, self._access, batch._replace(files=files)))
             for age, all_points in enumerate(self._in_memory, len(files)):
-                if len(points := all_points.between(stretch.first, stretch.last)):
+                if len(points := all_points.between(batch.first, batch.last)):
                     segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, points))
             yield segments if needed is None else [each for each in segments if meets(needed, each.first, each.last)]
 
@@ -61,9 +61,9 @@ def meets(spans: Sequence[Span], first: int, last: int) -> bool:
     return at < len(spans) and spans[at][0] <= last
 
 
-def stretches_of(
+def file_batches_of(
     view: SeriesView, first: int, last: int, *, values: Filter | None = None, newest_first: bool = False
-) -> Iterator[Stretch]:
+) -> Iterator[FileBatch]:
     def series() -> SeriesTable:
         return SeriesTable.of_column([view.device], (view.measurement, view.data_type))
 
@@ -73,10 +73,10 @@ def stretches_of(
     return timeline.walk(first, last, wanted, newest_first=newest_first, first_files=_FIRST_FILES)
 
 
-def file_segments(view: SeriesView, access: FileAccess, stretch: Stretch) -> Iterator[Segment]:
-    """The parts of the files of a stretch in which the series has points, each with the times of it that count."""
-    for age, file in enumerate(stretch.files):
-        spans = spans_left(view.deletions, file.clean, stretch.first, stretch.last)
+def file_segments(view: SeriesView, access: FileAccess, batch: FileBatch) -> Iterator[Segment]:
+    """The parts of the files of a batch in which the series has points, each with the times of it that count."""
+    for age, file in enumerate(batch.files):
+        spans = spans_left(view.deletions, file.clean, batch.first, batch.last)
         if not meets(spans, file.min_time, file.max_time):
             continue
         index = access.index_of(file).for_device(view.device)
@@ -97,19 +97,19 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> Poin
     if found is not None:
         first = found[0] + 1
     if first <= min(last, view.files.max_time):
-        for stretch in stretches_of(view, first, last, newest_first=True):
-            if (point := _last_of_stretch(view, access, stretch)) is not None:
+        for batch in file_batches_of(view, first, last, newest_first=True):
+            if (point := _last_of_batch(view, access, batch)) is not None:
                 return point
     return found
 
 
-def _last_of_stretch(view: SeriesView, access: FileAccess, stretch: Stretch) -> Point | None:
+def _last_of_batch(view: SeriesView, access: FileAccess, batch: FileBatch) -> Point | None:
     """Late points give old partitions the newest versions. So files are searched by time, and versions break ties."""
     found: Point | None = None
     version = inf
-    for file in sorted(stretch.files, key=lambda file: -file.max_time):
-        least = stretch.first if found is None else found[0] + (file.version < version)
-        if file.max_time >= least and (point := _last_of_file(view, access, file, least, stretch.last)) is not None:
+    for file in sorted(batch.files, key=lambda file: -file.max_time):
+        least = batch.first if found is None else found[0] + (file.version < version)
+        if file.max_time >= least and (point := _last_of_file(view, access, file, least, batch.last)) is not None:
             found, version = point, file.version
     return found
 

@@ -1,4 +1,4 @@
-"""Divides a range of times into stretches of few files, so that no reader holds the indexes of all files."""
+"""Divides a range of times into batches of few files, so that no reader holds the indexes of all files."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
-class Stretch(NamedTuple):
+class FileBatch(NamedTuple):
     """The times from `first` to `last`, and the files that may have wanted points then, oldest version first."""
 
     first: int
@@ -20,24 +20,24 @@ class Stretch(NamedTuple):
     files: Sequence[DataFile]
 
     @classmethod
-    def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "Stretch":
-        """A stretch with distinct files in any order."""
+    def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "FileBatch":
+        """A batch with distinct files in any order."""
         return cls(first, last, sorted(files, key=OLDEST_FIRST))
 
-    def narrowed(self, first: int, last: int) -> "Stretch":
-        return Stretch(first, last, [file for file in self.files if file.min_time <= last and first <= file.max_time])
+    def narrowed(self, first: int, last: int) -> "FileBatch":
+        return FileBatch(first, last, [file for file in self.files if file.min_time <= last and first <= file.max_time])
 
 
 class Timeline:
     """The files of one view by time. It reads no index of a data file.
 
-    Stretches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
+    Batches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
     """
 
     def __init__(
         self, database: str, files: FileSet, summaries: SummaryDirectory | None, devices: Sequence[str] | None = None
     ) -> None:
-        """Stretches leave out the files whose range has none of the sorted `devices`."""
+        """Batches leave out the files whose range has none of the sorted `devices`."""
         self.files = files
         self._devices = devices
         self._measurements: Sequence[str] | None = None
@@ -57,14 +57,14 @@ class Timeline:
         """Ask again after `SummaryUnusable`."""
         return NO_COVERAGE if self._summaries is None else self._summaries.coverage(self._database, self.files)
 
-    def whole(self, first: int, last: int) -> Stretch:
-        """One stretch for a whole range, which the caller knows to be short."""
-        return Stretch(first, last, self._chosen(self.files.between(first, last)) if first <= last else ())
+    def whole(self, first: int, last: int) -> FileBatch:
+        """One batch for a whole range, which the caller knows to be short."""
+        return FileBatch(first, last, self._chosen(self.files.between(first, last)) if first <= last else ())
 
-    def at_times(self, times: Sequence[int]) -> Stretch:
-        """A stretch over some ascending times. Its files are only those that reach one of these."""
+    def at_times(self, times: Sequence[int]) -> FileBatch:
+        """A batch over some ascending times. Its files are only those that reach one of these."""
         if not times:
-            return Stretch(GREATEST_TIME, LEAST_TIME, ())
+            return FileBatch(GREATEST_TIME, LEAST_TIME, ())
         near = self.files.pages_between(times[0], times[-1])
         files = [
             file
@@ -73,7 +73,7 @@ class Timeline:
             for file in page.files
             if _has_any(times, file.min_time, file.max_time)
         ]
-        return Stretch.of(times[0], GREATEST_TIME, self._chosen(files))
+        return FileBatch.of(times[0], GREATEST_TIME, self._chosen(files))
 
     def first_files(self, first: int, last: int) -> list[DataFile]:
         """The files of the first partition that has some with times in a range. All others begin later."""
@@ -83,12 +83,12 @@ class Timeline:
         return []
 
     def is_long(self, first: int, last: int, most_files: int | None = None) -> bool:
-        """True if a range is more than one stretch."""
-        count = most_files or self.files.settings.stretch_files
+        """True if a range is more than one batch."""
+        count = most_files or self.files.settings.batch_files
         return self._border(first, last, count, newest_first=False) is not None
 
     def gains_from_summaries(self, first: int, last: int) -> bool:
-        """True if a range has many files. Among tiles, even an hour has all files of its span."""
+        """True if a range has many files. Among tiles, even an hour has all files of its partition."""
         return self.is_long(first, last) or any(file.is_tile for file in self.files.between(first, last))
 
     def walk(
@@ -100,13 +100,13 @@ class Timeline:
         newest_first: bool = False,
         first_files: int | None = None,
         most_files: int | None = None,
-    ) -> Iterator[Stretch]:
-        """Stretches that have each time of a range once. Where summaries rule out the wanted points, one has no files.
+    ) -> Iterator[FileBatch]:
+        """Batches that have each time of a range once. Where summaries rule out the wanted points, one has no files.
 
-        A stretch ends with the partition in which it reaches `most_files`. For a reader that may stop early, the first
+        A batch ends with the partition in which it reaches `most_files`. For a reader that may stop early, the first
         one has only `first_files`, and each further one twice as many.
         """
-        most_files = most_files or self.files.settings.stretch_files
+        most_files = most_files or self.files.settings.batch_files
         count = first_files or most_files
         # The newest files have no summary yet, and mostly they end the search.
         may_skip = not newest_first
@@ -135,8 +135,8 @@ class Timeline:
     def _border(self, first: int, last: int, count: int, *, newest_first: bool) -> int | None:
         """The first time after the border that has so many files on its near side. None if no more files follow."""
         pages = self.files.pages
-        if len(pages) == 1 and len(pages[0].files) <= self.files.settings.stretch_files:
-            return None  # All files of a young database are one stretch.
+        if len(pages) == 1 and len(pages[0].files) <= self.files.settings.batch_files:
+            return None  # All files of a young database are one batch.
         border = None
         for partition in self.files.partitions_between(first, last, newest_first=newest_first):
             if border is not None:
@@ -147,15 +147,15 @@ class Timeline:
                 border = edge
         return None
 
-    def _silent(self, wanted: WantedPoints, first: int, last: int, *, newest_first: bool) -> Stretch:
+    def _silent(self, wanted: WantedPoints, first: int, last: int, *, newest_first: bool) -> FileBatch:
         """The times at one end of a range in which no file has a wanted point. They may be none."""
         if newest_first:
             time = self.coverage().last_possible(wanted, first, last)
             partition = self.files.partition_at(time) if time >= first else None
-            return Stretch(max(first, (time if partition is None else partition.last) + 1), last, ())
+            return FileBatch(max(first, (time if partition is None else partition.last) + 1), last, ())
         time = self.coverage().first_possible(wanted, first, last)
         partition = self.files.partition_at(time) if time <= last else None
-        return Stretch(first, min(last, (time if partition is None else partition.first) - 1), ())
+        return FileBatch(first, min(last, (time if partition is None else partition.first) - 1), ())
 
 
 def _has_any(times: Sequence[int], first: int, last: int) -> bool:

@@ -20,7 +20,7 @@ from tests.sim.cluster.world import World
 _open_aggregates = _PageAggregator.__init__
 _last_point = Sources.last_point
 _page = DeviceScanner.page
-_search_stretch = LastPointSearch._search_stretch
+_search_batch = LastPointSearch._search_batch
 _homes = devices._homes
 
 
@@ -42,9 +42,9 @@ def last_value_outlives_its_overwrite(self, series, first, last):
     return point and (point[0], known.setdefault((series.path, point[0]), point[1]))
 
 
-def last_points_are_in_the_last_rows(self, reader, in_table, stretch, wanted, choose_parts):
+def last_points_are_in_the_last_rows(self, reader, in_table, batch, wanted, choose_parts):
     """A series has no last point if the newest rows of its device lack it."""
-    _search_stretch(self, reader, in_table, stretch, wanted, reader.last_parts)
+    _search_batch(self, reader, in_table, batch, wanted, reader.last_parts)
 
 
 def next_page_skips_a_row(self, limits):
@@ -107,7 +107,7 @@ BUGS = [
     (_bug(database_reader, "deletion_lookup", many_series_ignore_deletions, 10), _seeds_of(World)),
     (_bug(_PageAggregator, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
     (_bug(Sources, "last_point", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
-    (_bug(LastPointSearch, "_search_stretch", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
+    (_bug(LastPointSearch, "_search_batch", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_skips_a_row, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_repeats_its_device, 20), _seeds_of(World)),
     (_bug(whole_devices, "scan_devices", devices_end_with_their_page, 20), _seeds_of(World)),

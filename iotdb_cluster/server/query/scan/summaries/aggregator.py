@@ -13,7 +13,7 @@ from iotdb_cluster.storage.columns.runs import Positions, RunStatistics, equal_n
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.storage.timeseries.memory.deletions import times_within
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.format import as_values
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
 from iotdb_cluster.types.schema import DataType
@@ -54,7 +54,7 @@ def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Ans
 class SummaryAggregator:
     """Fills the tables of a page in order of time: from summaries, and with `add_files` where these cannot answer.
 
-    Data files take far longer. So the page ends once it has read as many as one stretch has.
+    Data files take far longer. So the page ends once it has read as many as one file batch has.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class SummaryAggregator:
         reader: SummaryReader,
         tables: Mapping[ColumnKey, RunTable],
         grid: Grid,
-        add_files: Callable[[Stretch], None],
+        add_files: Callable[[FileBatch], None],
     ) -> None:
         self._reader = reader
         self._grid = grid
@@ -70,7 +70,7 @@ class SummaryAggregator:
         self._batch = _RunBatch(tables, grid)
         self._next_time = reader.first
         """The tables and the batch have all points before this time, and no others."""
-        self._files_left = reader.stretch_files
+        self._files_left = reader.batch_files
 
     def fill(self) -> int:
         """Returns the last time that the tables have."""
@@ -97,12 +97,12 @@ class SummaryAggregator:
 
     def _add_files_until(self, last: int) -> bool:
         """False if the page ends before that time."""
-        for stretch in self._reader.walk(self._next_time, last):
+        for file_batch in self._reader.walk(self._next_time, last):
             if self._files_left <= 0:
                 return False
-            self._add_files(stretch)
-            self._files_left -= len(stretch.files)
-            self._next_time = stretch.last + 1
+            self._add_files(file_batch)
+            self._files_left -= len(file_batch.files)
+            self._next_time = file_batch.last + 1
         return True
 
 

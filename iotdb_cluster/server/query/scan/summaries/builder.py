@@ -82,8 +82,8 @@ def _fill(
     """
     row_target = reader.timeline.files.settings.piece_cells
     counts_rows = True
-    for stretch in reader.walk(*span):
-        parts = reader.parts(*stretch)
+    for batch in reader.walk(*span):
+        parts = reader.parts(*batch)
         counts_rows &= not reader.may_replace_points
         is_merged = reader.may_share_rows(parts) & counts_rows
         for chosen, row_keys in ((parts[~is_merged], [ROW]), (parts[is_merged], [])):

@@ -17,7 +17,7 @@ from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits
 from iotdb_cluster.storage.timeseries.read.page_reader import PageReader
-from iotdb_cluster.storage.timeseries.read.timeline import Stretch
+from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.summaries.format import as_integers
 from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSeries
 from iotdb_cluster.storage.timeseries.summaries.summary import Summary
@@ -175,13 +175,13 @@ class SummaryReader:
 
         return has_full_series(chosen) or has_full_series(self._readable)
 
-    def walk(self, first: int, last: int) -> Iterator[Stretch]:
-        """The stretches of data files for times at which no summary answers."""
+    def walk(self, first: int, last: int) -> Iterator[FileBatch]:
+        """The batches of data files for times at which no summary answers."""
         return self._reader.walk(first, last, partial(self._reader.rows_of, self._places))
 
     @property
-    def stretch_files(self) -> int:
-        return self._reader.timeline.files.settings.stretch_files
+    def batch_files(self) -> int:
+        return self._reader.timeline.files.settings.batch_files
 
     def _hours_in_memory(self, first: int, last: int, length: int) -> list[Span]:
         times = self._times_in_memory
