@@ -19,7 +19,7 @@ from bench.systems.system import wait_for
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import file_number
 from iotdb_cluster.storage.timeseries.jobs.job import file_name
-from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits, due_spans
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, due_spans
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
@@ -81,7 +81,7 @@ class History:
         shifts = range(self._begin_ms - END_MS, now_ms - END_MS, self.plant.period_ms)
         copies = enumerate(product(shifts, period))
         files = [model.entry(file_name(number), shift, number) for number, (shift, model) in copies]
-        spans = [due.span for due in due_spans(FileSet.of(files, StoreSettings()), SpanLimits())]
+        spans = [due.span for due in due_spans(FileSet.of(files, StoreSettings()), OrderingLimits())]
         return {max(first, self._begin_ms): last + 1 for first, last in spans}
 
     def _add_copies(self, models: Sequence[ModelFile], begin_ms: int) -> None:

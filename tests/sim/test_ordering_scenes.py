@@ -19,7 +19,13 @@ from tests.sim.stories.writes import Write
 pytestmark = pytest.mark.slow
 
 ROUND_MS = 2_000
-LIMITS = {"partition_cells": 24, "span_partitions": 4, "least_span_partitions": 2, "band_columns": 1, "band_points": 1}
+LIMITS = {
+    "partition_cells": 24,
+    "ordering_partitions": 4,
+    "least_ordering_partitions": 2,
+    "band_columns": 1,
+    "band_points": 1,
+}
 HISTORY = [
     step
     for first in range(0, 30, 6)

@@ -21,5 +21,5 @@ def shorten_partitions(cells, **more):
 
 if __name__ == "__main__":
     # Tests count the files that such a node keeps, so it orders no span. `quick_ordering.py` does.
-    shorten_partitions(int(sys.argv[1]), span_bytes=0)
+    shorten_partitions(int(sys.argv[1]), ordering_bytes=0)
     sys.exit(main(sys.argv[2:]))

@@ -17,7 +17,7 @@ from iotdb_cluster.errors import FileDamaged, JobFailed
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.jobs.job import Job
-from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
 from iotdb_cluster.storage.timeseries.store_ordering import OrderingPlan
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -44,7 +44,7 @@ DISK_SHARE = 1 / 20
 """A span has at most so much of the free space and the data files of the node together."""
 
 TTL_SHARE = 1 / 8
-"""Expired points keep their room until most of their span has expired. So a span lasts at most so much of a TTL."""
+"""Expired points keep their room until most of their tile has expired. So a tile lasts at most so much of a TTL."""
 
 ROOM_FACTOR = 2
 """A job needs room for so many times its inputs. With widened series or bands, the tiles may be larger than these."""
@@ -112,13 +112,13 @@ class OrderingKeeper:
 
     # ---- the choice
 
-    def _limits(self, member: DataGroupMember, database: str, *, minds_room: bool) -> SpanLimits:
+    def _limits(self, member: DataGroupMember, database: str, *, minds_room: bool) -> OrderingLimits:
         state = self._cluster.state
         free_bytes = self._context.disk.free_bytes()
         file_bytes = sum(each.store.space.file_bytes for each in list(self._groups))
         inherited = rule_for(database + BELOW, state.ttl_rules)
         ttls_ms = [ttl_ms for rule, ttl_ms in state.ttl_rules.items() if rule == inherited or is_prefix(database, rule)]
-        return SpanLimits(
+        return OrderingLimits(
             most_bytes=DISK_SHARE * (free_bytes + file_bytes),
             room_bytes=(free_bytes - self._floors.ample_bytes) / ROOM_FACTOR if minds_room else inf,
             longest=TTL_SHARE * min(ttls_ms, default=inf) * state.precision.per_ms,

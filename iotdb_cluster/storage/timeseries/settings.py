@@ -40,12 +40,12 @@ class StoreSettings:
     """A partition of time is halved when its files have more cells. So one compaction can merge all of them."""
     partitions_per_day: int = 1024
     """Partitions are not shorter than this. Longer ones begin at midnight UTC, or divide a day evenly."""
-    span_partitions: int = 32
+    ordering_partitions: int = 32
     """A span that is ordered by series has at most the cells of so many full partitions."""
-    least_span_partitions: int = 4
+    least_ordering_partitions: int = 4
     """A span of less than a day is ordered only if it has so many partitions."""
-    span_bytes: int = 1_024 * MIB
-    """No span is larger, because one damaged file makes a repair fetch all of it."""
+    ordering_bytes: int = 1_024 * MIB
+    """No ordered partition is larger, because one damaged file makes a repair fetch all of it."""
     tile_cells: int = 3 << 23
     """About the size of a tile. A late point or a deletion has a whole one written again."""
     tile_group_rows: int = 32_768

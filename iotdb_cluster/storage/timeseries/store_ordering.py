@@ -10,7 +10,7 @@ from iotdb_cluster.storage.timeseries.jobs.choice import Usable
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, span_of
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob, OrderingTask, SwitchJob
-from iotdb_cluster.storage.timeseries.ordering.spans import DueSpan, SpanLimits, choose_ordering, due_spans
+from iotdb_cluster.storage.timeseries.ordering.planning import DueSpan, OrderingLimits, choose_ordering, due_spans
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.pins import Pin
@@ -70,14 +70,16 @@ class StoreOrdering(StoreJobs):
 
     # -- the choice, for any thread but the runtime's
 
-    def due_spans(self, database: str, limits: SpanLimits) -> list[DueSpan]:
+    def due_spans(self, database: str, limits: OrderingLimits) -> list[DueSpan]:
         """The spans that wait to be ordered. Some of them may not begin yet."""
         owner = self._state.databases.get(database)
         if owner is None:
             return []
         return [due for due in due_spans(owner.files, self._with_sweep(limits)) if not _is_expiring(due, owner)]
 
-    def plan_ordering(self, database: str, limits: SpanLimits, *, takes_earlier_releases: bool) -> OrderingPlan | None:
+    def plan_ordering(
+        self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool
+    ) -> OrderingPlan | None:
         """Raise `FileDamaged` if an index cannot be read. The next plan leaves that span out."""
         with self.history.pinned(database) as present:
             if present is None:
@@ -103,7 +105,7 @@ class StoreOrdering(StoreJobs):
         spans = self.history.disputes.by_database().get(files[0].database, ())
         return any(span.first <= last and first <= span.last for span in spans)
 
-    def _with_sweep(self, limits: SpanLimits) -> SpanLimits:
+    def _with_sweep(self, limits: OrderingLimits) -> OrderingLimits:
         by_flushes = self.next_version - self.next_version % SWEEP_EVERY_FLUSHES
         return replace(limits, swept_version=max(self._swept_version, by_flushes))
 

@@ -22,7 +22,7 @@ from tests.storage.timeseries.ordered import PUMPS, begin_ordering
 pytestmark = pytest.mark.slow
 
 DAYS = 5
-SETTINGS = StoreSettings(partition_cells=16, compacted_max_cells=20, span_partitions=4, tile_cells=16)
+SETTINGS = StoreSettings(partition_cells=16, compacted_max_cells=20, ordering_partitions=4, tile_cells=16)
 """Four pumps fill a partition in a day, and a span in four days. A tile has one of them."""
 
 

@@ -93,8 +93,8 @@ def test_a_store_that_orders_its_history_agrees_with_the_model(seed, monkeypatch
     settings = replace(
         world.SETTINGS,
         partition_cells=random.choice((8, 30)),
-        least_span_partitions=1,
-        span_partitions=random.choice((3, 32)),
+        least_ordering_partitions=1,
+        ordering_partitions=random.choice((3, 32)),
         tile_cells=random.choice((8, 1_000)),
         band_columns=random.choice((1, 2)),
         sparse_band_columns=1,
@@ -241,7 +241,7 @@ def test_groups_of_sparse_devices_keep_their_windows_without_values(seed):
     random = Random(seed)
     limits = {"partition_cells": 96, "tile_cells": random.choice((16, 999)), "batch_files": random.choice((2, 99))}
     summaries = {"summary_files": 2, "hours_per_day": 86_400_000 // 4, "summary_hour_points": random.choice((1, 99))}
-    bench = controller(lambda _, times: [random.choice(times)], least_span_partitions=1, **limits, **summaries)
+    bench = controller(lambda _, times: [random.choice(times)], least_ordering_partitions=1, **limits, **summaries)
     devices = ["root.sg.plc", "root.sg.a", "root.sg.z"]
     for device in devices[1:]:
         bench.device(device, **dict.fromkeys(TAGS, DataType.INT64))

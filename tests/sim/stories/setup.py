@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup import log_keeping
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.slots import rebalancing
 from iotdb_cluster.storage.timeseries.jobs import folds
-from iotdb_cluster.storage.timeseries.ordering import spans
+from iotdb_cluster.storage.timeseries.ordering import planning
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.sim.cluster.thresholds import thresholds_of
 
@@ -20,8 +20,8 @@ LIMITS = {
     "hour_points": (1, 1, 2),
     "kind_cells": (1, 2, 8),
     "partition_cells": (8, 16, 16, 32, 32, 64, 128),
-    "span_partitions": (1, 2, 2, 3, 4),
-    "least_span_partitions": (1, 1, 1, 1, 1, 1, 2),
+    "ordering_partitions": (1, 2, 2, 3, 4),
+    "least_ordering_partitions": (1, 1, 1, 1, 1, 1, 2),
     "tile_cells": (4, 16),
     "tile_group_rows": (2, 8),
     "band_columns": (1, 1, 2),
@@ -108,7 +108,7 @@ class Setup:
             stack.enter_context(patch.object(log_keeping, "AWAITED_FACTOR", 1))
             # Most slots have no data, so more moves would only cost time.
             stack.enter_context(patch.object(rebalancing, "SLOTS_PER_MOVE", 4_096))
-            stack.enter_context(patch.object(spans, "_LEAST_PARTITION_SHARE", 0))
+            stack.enter_context(patch.object(planning, "_LEAST_PARTITION_SHARE", 0))
             if self.keeps_deletions:
                 stack.enter_context(patch.object(folds, "_DELETED_SHARE", inf))
             if self.is_sparse:

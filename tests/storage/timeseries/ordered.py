@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle, write_rows
@@ -14,7 +14,7 @@ PUMPS = [f"pump{number}" for number in range(4)]
 TAGS = [f"t{number}" for number in range(8)]
 END = 36
 SETTINGS = StoreSettings(
-    partition_cells=16, compacted_max_cells=20, partitions_per_day=86_400_000, span_partitions=4, tile_cells=16
+    partition_cells=16, compacted_max_cells=20, partitions_per_day=86_400_000, ordering_partitions=4, tile_cells=16
 )
 """Four series fill a partition in 4 ms, and a span in 16 ms. A tile has one of them."""
 
@@ -55,7 +55,7 @@ def own_time(number, times):
 
 
 def begin_ordering(store, database="root.sg", **limits):
-    plan = store.plan_ordering(database, SpanLimits(**limits), takes_earlier_releases=True)
+    plan = store.plan_ordering(database, OrderingLimits(**limits), takes_earlier_releases=True)
     return None if plan is None else store.begin_ordering(plan)
 
 

@@ -61,7 +61,7 @@ JOINED = [(0, 15)] * 4 + [(16, 31)] * 4 + [(32, 35)] * 4
 
 def test_joined_partitions_are_ordered_like_others():
     bench = plant()
-    bench.settings = replace(SETTINGS, span_partitions=8, least_span_partitions=2)
+    bench.settings = replace(SETTINGS, ordering_partitions=8, least_ordering_partitions=2)
     bench.reopen()
     present = bench.store.history.present("root.sg")
     for period in present.periods_from(LEAST_TIME):

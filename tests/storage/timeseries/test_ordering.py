@@ -9,8 +9,8 @@ from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.jobs.partition_work import PartitionWork
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
-from iotdb_cluster.storage.timeseries.ordering import spans, tile_rows
-from iotdb_cluster.storage.timeseries.ordering.spans import SpanLimits
+from iotdb_cluster.storage.timeseries.ordering import planning, tile_rows
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
 from iotdb_cluster.storage.timeseries.parquet import writer
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
@@ -135,14 +135,14 @@ def test_odd_names_and_extreme_times_are_found_in_their_tiles(start):
     ],
 )
 def test_a_limit_shortens_or_skips_a_span(limits, expected):
-    bench = pumps(least_span_partitions=2)
+    bench = pumps(least_ordering_partitions=2)
     order(bench, **limits)
     assert expected == times_of_tiles(bench)
 
 
 def test_large_indexes_shorten_a_span(monkeypatch):
-    bench = pumps(least_span_partitions=2)
-    monkeypatch.setattr(spans, "_INDEXES_MAX_BYTES", 3 * bench.indexes[0].memory_bytes)
+    bench = pumps(least_ordering_partitions=2)
+    monkeypatch.setattr(planning, "_INDEXES_MAX_BYTES", 3 * bench.indexes[0].memory_bytes)
     order(bench)
     assert [(0, 7), (8, 15), (16, 23), (24, 31)] == times_of_tiles(bench)
 
@@ -169,14 +169,14 @@ def test_history_of_earlier_releases_needs_the_format_the_statement_and_its_chec
     periods, checksums = periods_with_checksums(bench)
     for period in periods:
         checksums.computed(period)
-    assert None is bench.store.plan_ordering("root.sg", SpanLimits(), takes_earlier_releases=False)
+    assert None is bench.store.plan_ordering("root.sg", OrderingLimits(), takes_earlier_releases=False)
     assert 2 == order(bench)
 
 
 def test_a_file_that_crosses_the_border_of_a_span_is_split_first(monkeypatch):
     """Compaction leaves it alone, as it does with a file from before format 10."""
     monkeypatch.setattr(PartitionWork, "_tolerated_borders", lambda work, flush: 1)
-    bench = Bench(MemoryDisk(), replace(SETTINGS, span_partitions=5))
+    bench = Bench(MemoryDisk(), replace(SETTINGS, ordering_partitions=5))
     for pump in ["early", *PUMPS]:
         bench.device(f"root.sg.{pump}", v=DataType.INT64)
     write_rows(bench, "early", [15, 16])

@@ -1,4 +1,4 @@
-"""Cuts the series of a span into tiles. The layout decides what a reader pays, never what it gets.
+"""Cuts the series of an ordered partition into tiles. The layout decides what a reader pays, never what it gets.
 
 A tile has neighbouring devices of one kind, with all their measurements. There are two exceptions. A wide or sparse
 device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by time.
@@ -16,11 +16,11 @@ SPARSE_FILL = 1 / 4
 """With no more of its cells filled, most rows that a reader of one series decodes belong to other series."""
 
 _BANDS_MAX = 512
-"""A span has at most so many bands, because each file costs memory, and time at a start."""
+"""An ordered partition has at most so many bands, because each file costs memory, and time at a start."""
 
 
 class DeviceLoad(NamedTuple):
-    """Estimates for one device in a span."""
+    """Estimates for one device in an ordered partition."""
 
     device: str
     cells: float

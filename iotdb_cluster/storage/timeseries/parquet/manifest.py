@@ -71,7 +71,7 @@ class DataFile:
     series: SeriesRange | None = None
     """None for a file from before format 10. It may have any series."""
     is_tile: bool = False
-    """True if it is one of the files into which a span was cut by series. Such a file has a range."""
+    """True if it is one of the files into which an ordered partition is cut by series. Such a file has a range."""
 
     @property
     def is_surveyed(self) -> bool:

@@ -16,7 +16,7 @@ from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import Span
 
-_SPAN_DAYS_MAX = 32
+_ORDERING_DAYS_MAX = 32
 """A span of several partitions is not longer, so that a slow plant does not wait for years."""
 
 _LEAST_PARTITION_SHARE = 1 / 4
@@ -30,7 +30,7 @@ _INDEXES_MAX_BYTES = 128 * MIB
 
 
 @dataclass(frozen=True, slots=True)
-class SpanLimits:
+class OrderingLimits:
     """What the node allows for one database at this moment. Times are in the unit of the cluster."""
 
     most_bytes: float = inf
@@ -61,20 +61,20 @@ class DueSpan(NamedTuple):
         return 2 * _size_of([file for file in self.files if file.series is None]) > _size_of(self.files)
 
 
-def due_spans(files: FileSet, limits: SpanLimits) -> Iterator[DueSpan]:
+def due_spans(files: FileSet, limits: OrderingLimits) -> Iterator[DueSpan]:
     """The spans that should be ordered, or whose tiles should take in late points. The latest one comes first."""
     return _SpanSearch(files, limits).within(all_time(files.settings))
 
 
 def choose_ordering(
-    files: FileSet, limits: SpanLimits, is_allowed: Callable[[DueSpan], bool], index_of: IndexOf
+    files: FileSet, limits: OrderingLimits, is_allowed: Callable[[DueSpan], bool], index_of: IndexOf
 ) -> Choice | None:
     """The next job for the latest span that is due and allowed. Raise `FileDamaged`."""
     for due in due_spans(files, limits):
         is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))
         if not (is_compacted and all(file.facts is not None for file in due.files) and is_allowed(due)):
             continue
-        inputs = _first_files(due.unordered, min(limits.most_bytes, files.settings.span_bytes))
+        inputs = _first_files(due.unordered, min(limits.most_bytes, files.settings.ordering_bytes))
         index_bytes = accumulate(index_of(file).memory_bytes for file in inputs)
         if len(inputs) > 1 and any(size > _INDEXES_MAX_BYTES for size in index_bytes):
             return choose_ordering(files, replace(limits, most_bytes=_size_of(inputs) - 1), is_allowed, index_of)
@@ -134,7 +134,7 @@ def _related_to(source: Indexed, others: Sequence[Indexed]) -> list[DataFile]:
 class _SpanSearch:
     """Halves all time, as the partitions do, until a span fits the limits. So the spans of all replicas nest."""
 
-    def __init__(self, files: FileSet, limits: SpanLimits) -> None:
+    def __init__(self, files: FileSet, limits: OrderingLimits) -> None:
         self._files = files
         self._limits = limits
         self._settings = files.settings
@@ -147,7 +147,7 @@ class _SpanSearch:
         if not members:
             return
         is_single = members[0].first == first and last <= members[0].last
-        if is_single or last - first < _SPAN_DAYS_MAX * self._settings.precision.per_day:
+        if is_single or last - first < _ORDERING_DAYS_MAX * self._settings.precision.per_day:
             own = [file for partition in members for file in partition.files]
             tiles = sum(file.is_tile for file in own)
             if tiles == len(own):
@@ -166,8 +166,8 @@ class _SpanSearch:
         settings, limits = self._settings, self._limits
         first, last = span_of(files)
         return (
-            _size_of(files) <= min(settings.span_bytes, limits.most_bytes, limits.room_bytes)
-            and _cells_of(files) <= settings.span_partitions * settings.partition_cells
+            _size_of(files) <= min(settings.ordering_bytes, limits.most_bytes, limits.room_bytes)
+            and _cells_of(files) <= settings.ordering_partitions * settings.partition_cells
             and last - first < limits.longest
         )
 
@@ -175,7 +175,9 @@ class _SpanSearch:
         """A span of a few short partitions is left as it is. Its series would hardly get longer runs."""
         settings = self._settings
         first, last = span
-        is_long = partition_count >= settings.least_span_partitions or last - first + 1 >= settings.precision.per_day
+        is_long = (
+            partition_count >= settings.least_ordering_partitions or last - first + 1 >= settings.precision.per_day
+        )
         is_large = _cells_of(files) >= _LEAST_PARTITION_SHARE * settings.partition_cells
         has_ended = last < min(self._limits.ended_before, self._files.max_time)
         return is_long and is_large and has_ended and self._have_settled(files)
