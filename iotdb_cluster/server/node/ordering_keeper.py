@@ -17,14 +17,14 @@ from iotdb_cluster.errors import FileDamaged, JobFailed
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.jobs.job import Job
-from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, TtlLimit
 from iotdb_cluster.storage.timeseries.store_ordering import OrderingPlan
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.ttl_rules import rule_for
+from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 log = structlog.get_logger()
 
@@ -116,15 +116,25 @@ class OrderingKeeper:
         state = self._cluster.state
         free_bytes = self._context.disk.free_bytes()
         file_bytes = sum(each.store.space.file_bytes for each in list(self._groups))
-        inherited = rule_for(database + BELOW, state.ttl_rules)
-        ttls_ms = [ttl_ms for rule, ttl_ms in state.ttl_rules.items() if rule == inherited or is_prefix(database, rule)]
         return OrderingLimits(
             most_bytes=DISK_SHARE * (free_bytes + file_bytes),
             room_bytes=(free_bytes - self._floors.ample_bytes) / ROOM_FACTOR if minds_room else inf,
-            longest=TTL_SHARE * min(ttls_ms, default=inf) * state.precision.per_ms,
+            ttls=self._ttl_limits(member, database),
             ended_before=state.precision.from_ns(self._context.clock.wall_ns()) - LEAST_AGE_MS * state.precision.per_ms,
             settled_version=self._settled_versions.get(member, -inf),
         )
+
+    def _ttl_limits(self, member: DataGroupMember, database: str) -> set[TtlLimit]:
+        """If all devices expire together, no time is given: the store leaves out the spans that expiry has reached."""
+        state = self._cluster.state
+        ttls_ms = {rule: ttl_ms for rule, ttl_ms in state.ttl_rules.items() if is_prefix(database, rule)}
+        if inherited := rule_for(database + BELOW, state.ttl_rules):
+            ttls_ms[database + BELOW] = state.ttl_rules[inherited]
+        expired = member.store.device_expiry_of(database).times
+        return {
+            TtlLimit(TTL_SHARE * ttl_ms * state.precision.per_ms, expired_for(rule, expired))
+            for rule, ttl_ms in ttls_ms.items()
+        }
 
     def _pending_files(self, member: DataGroupMember, database: str) -> int:
         """Spans that wait for room count, too."""

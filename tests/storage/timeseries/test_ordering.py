@@ -10,7 +10,7 @@ from iotdb_cluster.storage.timeseries.jobs.found_files import describe_file
 from iotdb_cluster.storage.timeseries.jobs.partition_work import PartitionWork
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.ordering import planning, tile_rows
-from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits
+from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, TtlLimit
 from iotdb_cluster.storage.timeseries.parquet import writer
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
@@ -126,8 +126,9 @@ def test_odd_names_and_extreme_times_are_found_in_their_tiles(start):
 @pytest.mark.parametrize(
     ("limits", "expected"),
     [
-        ({"longest": 8}, [(0, 7), (8, 15), (16, 23), (24, 31)]),
-        ({"longest": 4}, []),
+        ({"ttls": [TtlLimit(8)]}, [(0, 7), (8, 15), (16, 23), (24, 31)]),
+        ({"ttls": [TtlLimit(4)]}, []),
+        ({"ttls": [TtlLimit(4, expired=15)]}, [(0, 15)]),
         ({"most_bytes": 100}, []),
         ({"room_bytes": 100}, []),
         ({"ended_before": 31}, [(0, 15)]),

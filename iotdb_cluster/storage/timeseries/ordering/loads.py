@@ -70,8 +70,8 @@ def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
 
 
 def _band_width(files: Sequence[Indexed]) -> int | None:
-    """For the files of one device. None unless it has tiles with different columns."""
-    signatures = {index.keys for file, index in files if file.is_tile}
+    """For the files of one device. None unless it has tiles of its own with different columns."""
+    signatures = {index.keys for file, index in files if file.is_tile and len(index.devices) == 1}
     return max(map(len, signatures)) if len(signatures) > 1 else None
 
 

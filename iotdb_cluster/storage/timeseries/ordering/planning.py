@@ -1,7 +1,7 @@
 """Chooses the files that are ordered next. It looks at all partitions, so no turn calls it."""
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate
 from math import inf
@@ -13,6 +13,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
 from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState, all_time, halves, load_of
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import Span
 
@@ -25,8 +26,22 @@ _LEAST_PARTITION_SHARE = 1 / 4
 _LATE_SHARE = 1 / 4
 """Files that came after the tiles of their partition wait for a sweep, unless they have so much of its size."""
 
+_SMALL_TILE_SHARE = 1 / 4
+"""A tile with less of `tile_cells` may be merged with later files, although it shares no point with them."""
+
+_OLDER_TILES_FACTOR = 2
+"""The small tiles of one version join a job if they have at most so many times the cells that it has already."""
+
 _INDEXES_MAX_BYTES = 128 * MIB
 """A job holds the indexes of all its inputs. So very many devices shorten a span."""
+
+
+class TtlLimit(NamedTuple):
+    """What one rule for the TTL allows."""
+
+    longest: float
+    expired: float = -inf
+    """The points of the rule are deleted up to this time. So it does not limit the spans that have ended by then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +51,7 @@ class OrderingLimits:
     most_bytes: float = inf
     room_bytes: float = inf
     """No job takes more. Only late points can make it take more than `most_bytes`."""
-    longest: float = inf
+    ttls: Collection[TtlLimit] = ()
     ended_before: float = inf
     """A span must have ended by this time. A stray timestamp in the future must not make it look complete."""
     settled_version: float = inf
@@ -74,7 +89,8 @@ def choose_ordering(
         is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))
         if not (is_compacted and all(file.facts is not None for file in due.files) and is_allowed(due)):
             continue
-        inputs = _first_files(due.unordered, min(limits.most_bytes, files.settings.ordering_bytes))
+        wanted = _with_small_tiles(due, files.settings)
+        inputs = _first_files(wanted, min(limits.most_bytes, files.settings.ordering_bytes))
         index_bytes = accumulate(index_of(file).memory_bytes for file in inputs)
         if len(inputs) > 1 and any(size > _INDEXES_MAX_BYTES for size in index_bytes):
             return choose_ordering(files, replace(limits, most_bytes=_size_of(inputs) - 1), is_allowed, index_of)
@@ -93,6 +109,24 @@ def _choice_in(due: DueSpan, inputs: Sequence[DataFile], files: FileSet, index_o
             return Choice(database, (file,), partitioned_by=files)
     chosen = _with_related(inputs, due.files, index_of)
     return Choice(database, tuple(chosen), len({file.version for file in chosen}), makes_tiles=True)
+
+
+def _with_small_tiles(due: DueSpan, settings: StoreSettings) -> list[DataFile]:
+    """The unordered files, and then the small tiles that earlier late files have left.
+
+    An import of new series shares no point with any tile, so each one would add files to the span for good. As in a
+    merge, tiles are written again only beside files of a similar size. The span's first tiles are never taken here.
+    """
+    tiles = [file for file in due.files if file.is_tile]
+    by_version: dict[int, list[DataFile]] = {}
+    for tile in tiles:
+        if tile.version > tiles[0].version and load_of(tile).cells < _SMALL_TILE_SHARE * settings.tile_cells:
+            by_version.setdefault(tile.version, []).append(tile)
+    chosen = due.unordered
+    for small in sorted(by_version.values(), key=_cells_of):
+        if _cells_of(small) <= _OLDER_TILES_FACTOR * _cells_of(chosen):
+            chosen += small
+    return chosen
 
 
 def _first_files(files: Sequence[DataFile], most_bytes: float) -> Sequence[DataFile]:
@@ -168,7 +202,7 @@ class _SpanSearch:
         return (
             _size_of(files) <= min(settings.ordering_bytes, limits.most_bytes, limits.room_bytes)
             and _cells_of(files) <= settings.ordering_partitions * settings.partition_cells
-            and last - first < limits.longest
+            and all(last - first < ttl.longest for ttl in limits.ttls if ttl.expired < last)
         )
 
     def _is_ready(self, span: Span, files: Sequence[DataFile], partition_count: int) -> bool:
