@@ -104,6 +104,10 @@ class UnavailableReport:
     awaited: tuple[NodeId, ...]
     """The members that may still have these times. They have not responded, or lag."""
 
+    def seen(self, sees: Callable[[str], bool]) -> "UnavailableReport":
+        """The path reveals the name of the database, too."""
+        return self if sees(self.database) else dataclasses.replace(self, database="", path="")
+
 
 @dataclass(frozen=True, slots=True)
 class DifferenceReport:
@@ -585,6 +589,7 @@ class Report:
         """The report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
         names = ("storage_groups", "databases", "buckets", "unknown_databases")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
+        kept["unavailable_ranges"] = tuple(each.seen(sees) for each in self.unavailable_ranges)
         kept["differences"] = tuple(_named_if_seen(each, sees) for each in self.differences)
         kept["comparisons"] = {header: _named_if_seen(each, sees) for header, each in self.comparisons.items()}
         # A message may name any series, also of a database that the user sees only in part.

@@ -36,7 +36,8 @@ def _repair_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
     if not unavailable:
         return "It fetches the data from another replica. Check its disk"
     times = ", ".join(
-        f"{each.database} from {timestamp_text(each.first, report)} to {timestamp_text(each.last, report)}"
+        f"{each.database or 'a database'} "
+        f"from {timestamp_text(each.first, report)} to {timestamp_text(each.last, report)}"
         for each in unavailable
     )
     remedy = _unavailable_remedy(survey, unavailable)
@@ -45,7 +46,7 @@ def _repair_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
 
 def _unavailable_remedy(survey: Survey, unavailable: Sequence[UnavailableReport]) -> str:
     if decayed := [each for each in unavailable if not each.is_invalid]:
-        options = " ".join(f"--give-up {shell_word(each.path)}" for each in decayed)
+        options = " ".join(f"--give-up {shell_word(each.path or 'FILE')}" for each in decayed)
         way_out = (
             f"check the disks, stop one of the damaged nodes, and give up its files, here with 'iotdb-cluster check "
             f"DATA_DIR {options}'. A backup can then add their rows again"
