@@ -61,11 +61,7 @@ class Verdict:
         differences = {peer: tuple(latest[peer]) for peer in peers if latest.get(peer)}
         majority = (len(peers) + 1) // 2 + 1
         # A mark must outlast the loss of a voter. Otherwise this replica could be the source of its successor.
-        remaining = [
-            span
-            for span in self.outvoted
-            if 1 + sum(each.shows_equal([span]) for each in comparisons.values()) < majority
-        ]
+        remaining = [span for span in self.outvoted if not majority_confirms(span, comparisons, len(peers))]
         lost = [span for span, sides in _other_sides(differences) if max(sides.values()) >= majority]
         return Verdict(differences, joined([*remaining, *lost]))
 
@@ -87,6 +83,12 @@ class Verdict:
             for peer, differences in self.differences.items()
             if len(overlapping(differences, self.outvoted)) < len(differences)
         }
+
+
+def majority_confirms(span: MarkedSpan, comparisons: Mapping[NodeId, Comparison], peer_count: int) -> bool:
+    """True if a replica, together with the peers that it has found equal at these times, is a majority."""
+    equal_count = 1 + sum(comparison.shows_equal([span]) for comparison in comparisons.values())
+    return 2 * equal_count > 1 + peer_count
 
 
 def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[MarkedSpan, Counter[Checksum]]]:

@@ -114,6 +114,24 @@ def test_both_of_two_replicas_keep_their_files_aside_and_stay_sources(voters):
         assert any(path.startswith("damaged/") for path in voter.bench.disk.files())
 
 
+def test_both_sides_keep_their_files_aside_while_the_third_replica_is_dead(voters):
+    """The removal of that node may move the data, and then takes only one side."""
+    voters[0].flush(day(1, value=2))
+    voters[2].is_closed = True
+    for voter in voters[:2]:
+        voter.compare()
+        assert any(path.startswith("damaged/") for path in voter.bench.disk.files())
+
+
+def test_the_files_of_a_difference_that_was_found_during_an_upgrade_are_kept_aside(voters):
+    voters[0].flush(day(1, value=2))
+    voters[0].settle()
+    for cluster_format in (FORMAT_9, NEWEST_FORMAT):
+        voters[0].cluster_format = cluster_format
+        assert 2 == len(voters[0].compare())
+    assert any(path.startswith("damaged/") for path in voters[0].bench.disk.files())
+
+
 def test_equal_replicas_outvote_another_one_although_their_files_have_other_borders(voters):
     voters[0].flush(day(1, value=2))
     voters[1].flush(day(0), day(1))

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_wi
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside
-from iotdb_cluster.types.disputes import Comparison, Verdict
+from iotdb_cluster.types.disputes import Comparison, Verdict, majority_confirms
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.spans import MarkedSpan, overlapping
@@ -102,8 +102,10 @@ class ComparisonRounds:
         if new := _new_in(verdict.outvoted, before.outvoted):
             times = [(span.first, span.last) for span in new[:LOGGED_RANGES]]
             log.error("replica_outvoted", group=self._member.group, database=database, times=times)
-        if new := _new_in(verdict.minority_times(len(peers)), before.minority_times(len(peers))):
-            self._keep_aside(database, new)
+        # A verdict from before format 10 was not saved, and has kept no file.
+        saved = self._disputes.saved_verdict_on(database)
+        if endangered := _newly_endangered(verdict, saved, comparisons, len(peers)):
+            self._keep_aside(database, endangered)
         departed = Verdict({peer: each for peer, each in before.differences.items() if peer not in peers})
         if ended := _new_in(departed.times, verdict.times):
             self._member.store.history.undecided.add(database, ended, "the node of the other side left the group")
@@ -131,6 +133,16 @@ def _new_in(spans: Sequence[MarkedSpan], earlier: Sequence[MarkedSpan]) -> list[
     """A span that has only grown is not new. That happens at each comparison while its partition is being written."""
     known = overlapping(spans, earlier)
     return [span for span in spans if span not in known]
+
+
+def _newly_endangered(
+    verdict: Verdict, before: Verdict, comparisons: dict[NodeId, Comparison], peer_count: int
+) -> list[MarkedSpan]:
+    """The times at which this replica may have become the only one on its side. A silent peer may never return."""
+    new = _new_in(verdict.times, before.times)
+    unconfirmed = [span for span in new if not majority_confirms(span, comparisons, peer_count)]
+    in_minority = _new_in(verdict.minority_times(peer_count), before.minority_times(peer_count))
+    return list(dict.fromkeys([*unconfirmed, *in_minority]))
 
 
 def _ends(comparison: Comparison | None, disputed: Sequence[MarkedSpan]) -> bool:

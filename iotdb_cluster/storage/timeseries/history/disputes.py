@@ -61,6 +61,9 @@ class Disputes:
     def verdict_on(self, database: str) -> Verdict:
         return self.verdicts.get(database, Verdict())
 
+    def saved_verdict_on(self, database: str) -> Verdict:
+        return self._saved_verdicts.get(database, Verdict())
+
     @property
     def is_outvoted(self) -> bool:
         return any(verdict.outvoted for verdict in self.verdicts.values())
