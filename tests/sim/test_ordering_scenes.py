@@ -98,6 +98,22 @@ def test_ordering_waits_for_a_copy():
     check(Setup(limits=LIMITS), *HISTORY, copy)
 
 
+@pytest.mark.parametrize("is_read", [True, False], ids=["by a backup", "by a repair that finds nothing of use"])
+def test_ordering_waits_only_for_an_offer_whose_files_are_read(is_read):
+    @step_of
+    def offer(cluster):
+        store, offers = cluster.replicas()[0].store, cluster.node(0).node.offered_files
+        paths = [f"{store.history.directory}/{file.directory_path}" for file in store.data_files()]
+        offered = offers.offer(paths, lambda: None)
+        if is_read:
+            offers.read(paths[0], 0, 1)
+        offered.ends_at_ms += HOUR_MS
+        assert [set() if is_read else {6}] == hours_of_tiles(cluster)
+        offers.withdraw(offered)
+
+    check(Setup(limits=LIMITS), *HISTORY, offer)
+
+
 def test_history_of_an_earlier_release_waits_for_the_statement_which_outlasts_a_restart():
     @step_of
     def ask_too_early(cluster):

@@ -3,13 +3,14 @@
 import threading
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from weakref import WeakValueDictionary
 
 from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.transfer.offered_history import OfferedHistory
 from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
-from iotdb_cluster.protocol.payloads.periods import PeriodsRequest, decode_message
+from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsPage, PeriodsRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.types.disk import Disk
@@ -33,6 +34,8 @@ class Offer:
     history: OfferedHistory | None = None
     """It lists the files to a caller that knows `number`."""
     number: int = 0
+    serves_copy: bool = False
+    """True once its files were read. A repair that finds nothing of use only lists them, and does so every minute."""
 
 
 class OfferedFiles:
@@ -54,9 +57,16 @@ class OfferedFiles:
         self._idle_ms = idle_ms
         self._guard = threading.Lock()
         self._offers: list[Offer] = []
+        self._checksum_locks: WeakValueDictionary[tuple[str, int], threading.Lock] = WeakValueDictionary()
+        """By the database and the last time of each range whose checksums are being computed."""
 
     def __len__(self) -> int:
         return len(self._offers)
+
+    @property
+    def serves_copy(self) -> bool:
+        with self._guard:
+            return any(offer.serves_copy for offer in self._offers)
 
     def offer(
         self, paths: Iterable[str], release: Callable[[], None], history: OfferedHistory | None = None, number: int = 0
@@ -95,7 +105,7 @@ class OfferedFiles:
         Raise `PathNotFound` if no offer has the file, and `FileDamaged` if these bytes are damaged.
         """
         self.expire()
-        offer = self._acquire(lambda each: path in each.paths)
+        offer = self._acquire(lambda each: path in each.paths, reads_files=True)
         if offer is None:
             raise PathNotFound(f"this node does not offer the file {path[:200]!r}")
         try:
@@ -121,15 +131,30 @@ class OfferedFiles:
         """Answer an encoded `PeriodsRequest`. Raise `PathNotFound` if its offer has ended."""
         self.expire()
         asked = decode_message(PeriodsRequest, request)
-        offer = self._acquire(lambda each: each.history is not None and each.number == asked.offer)
+        reads_files = asked.detail is Detail.ALL_CHECKSUMS
+        offer = self._acquire(
+            lambda each: each.history is not None and each.number == asked.offer, reads_files=reads_files
+        )
         if offer is None or offer.history is None:
             raise PathNotFound(f"the offer {asked.offer} of this node has ended")
         try:
-            return encode_record(offer.history.page(asked))
+            page = self._computed_page(offer.history, asked) if reads_files else offer.history.page(asked)
+            return encode_record(page)
         except FileNotFoundError as error:
             raise PathNotFound(f"this node no longer has the files of its offer {asked.offer}") from error
         finally:
             self._release(offer)
+
+    def _computed_page(self, history: OfferedHistory, request: PeriodsRequest) -> PeriodsPage:
+        """Let one request at a time compute the checksums of a range. The others then find them saved.
+
+        A period of tiles can take longer than a move waits. If each repeated request read it, too, ever more threads
+        would share the CPU, and none might finish.
+        """
+        with self._guard:
+            lock = self._checksum_locks.setdefault((request.database, request.last), threading.Lock())
+        with lock:
+            return history.page(request)
 
     def _verify(self, path: str, offset: int, chunk: bytes) -> None:
         """Compare the whole blocks in a chunk with their checksums.
@@ -161,13 +186,14 @@ class OfferedFiles:
         self._note_damage(path, why)
         return FileDamaged(f"{path}: {why}")
 
-    def _acquire(self, is_wanted: Callable[[Offer], bool]) -> Offer | None:
+    def _acquire(self, is_wanted: Callable[[Offer], bool], *, reads_files: bool) -> Offer | None:
         """Extend the wanted offers, and keep the files of one of them until `_release`."""
         ends_at_ms = self._clock.now_ms() + self._idle_ms
         with self._guard:
             offers = list(filter(is_wanted, self._offers))
             for offer in offers:
                 offer.ends_at_ms = ends_at_ms
+                offer.serves_copy |= reads_files
             if not offers:
                 return None
             offers[0].reads += 1

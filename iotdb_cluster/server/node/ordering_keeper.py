@@ -144,7 +144,7 @@ class OrderingKeeper:
 
     def _plan(self, member: DataGroupMember, database: str) -> OrderingPlan | None:
         # A copy or a backup that reads from this node would keep the old files on the disk beside the tiles.
-        if self._must_wait(member) or len(self._offers):
+        if self._must_wait(member) or self._offers.serves_copy:
             return None
         limits = self._limits(member, database, minds_room=True)
         # The store has noted the damage for its repair.
