@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from iotdb_cluster.cluster.datagroup import log_keeping
 from iotdb_cluster.cluster.datagroup.log_keeping import CHECK_INTERVAL_MS, DEPOSED_MS, LogKeeper
 from iotdb_cluster.cluster.raft.events import Compact
 from iotdb_cluster.cluster.raft.log import RaftLog
@@ -21,6 +22,7 @@ SETTINGS = SimpleNamespace(
     log_keep_entries=0,
     log_keep_mb=0,
     catch_up_keep_mb=1,
+    election_timeout_max_ms=1_000,
     append_max_bytes=MIB,
     append_max_entries=16,
 )
@@ -61,6 +63,23 @@ def replica(covered=LAST, committed=LAST, members=3, entry_bytes=1, follower_at=
 )
 def test_the_log_keeps(state, last_dropped):
     member, keeper = replica(**state)
+    keeper.shorten()
+    member.step.assert_called_once_with(Compact(last_dropped))
+
+
+@pytest.mark.parametrize(
+    ("state", "last_dropped"),
+    [
+        pytest.param({}, 96, id="flushed"),
+        pytest.param({"covered": 93}, 93, id="not flushed yet"),
+        pytest.param({"room": 0}, LAST - 10, id="no room in the archive"),
+    ],
+)
+def test_the_first_entry_that_an_absent_follower_lacks_leaves_the_log_early(state, last_dropped, monkeypatch):
+    monkeypatch.setattr(log_keeping, "is_worth_a_flush", lambda member, entry_bytes: True)
+    member, keeper = replica(follower_at=95, **state)
+    member.raft.progress[2].last_contact_ms = 0
+    member.context.clock.now_ms.return_value = 60_000
     keeper.shorten()
     member.step.assert_called_once_with(Compact(last_dropped))
 

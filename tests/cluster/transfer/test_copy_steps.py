@@ -1,12 +1,14 @@
 """A copy that does not fit beside the old files replaces them in steps, and has each time range at every moment."""
 
 from contextlib import suppress
+from dataclasses import replace
 from random import Random
 
 import pytest
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.datagroup.copy_attempt import CopyAttempt
+from iotdb_cluster.cluster.transfer.copy_limit import CopyDeclined
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import DiskNearlyFull, FileDamaged, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import drive
@@ -82,7 +84,7 @@ class Return:
             self.leader.flush()
         return self
 
-    def copy(self, **options):
+    def copy(self, log_bytes=0, **options):
         """Return the bytes that were fetched before each install."""
         store, disk = self.follower.store, self.follower.disk
         source = Source(self.leader.store, self.leader.disk, **options)
@@ -92,7 +94,7 @@ class Return:
             return True
 
         async def run(data):
-            offer = RemoteHistory.of(data, source.list_periods)
+            offer = replace(RemoteHistory.of(data, source.list_periods), log_bytes=log_bytes)
             copy = CopyAttempt(context_of(disk, source), GROUP, store, offer, STAGED, self.reports.append)
             while not fetched or store.awaited is not None:
                 async with copy.staged(may_take_step) as result:
@@ -190,8 +192,19 @@ def test_a_file_that_the_source_has_lost_is_kept_even_if_a_later_step_replaces_i
     scene.leader.disk.remove(f"{DIRECTORY}/{lost.directory_path}")
     set_aside(scene.leader.disk, DIRECTORY)
     scene.leader.reopen()
+    with pytest.raises(CopyDeclined, match="lost times"):
+        scene.copy(log_bytes=100 * MIB)
     assert len(scene.copy()) > 1
     assert scene.follower.disk.exists(f"damaged/{DIRECTORY}/{last_copy.directory_path}")
+
+
+def test_an_incomplete_store_declines_no_copy_because_it_takes_no_entries():
+    scene = with_prices()
+    with pytest.raises(CopyDeclined):
+        scene.copy(log_bytes=1)
+    with pytest.raises(OutcomeUnknown):
+        scene.copy(reads_left=3)
+    assert scene.copy(log_bytes=1)
 
 
 def test_an_incomplete_store_is_no_source_and_ends_its_copy_with_a_later_offer():

@@ -1,5 +1,6 @@
 """Only the removal of a living node is refused for lack of room."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -7,7 +8,7 @@ import pytest
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import DiskNearlyFull, Unreachable
+from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.server.requests.removal_room import check_room
 from iotdb_cluster.settings import Settings
@@ -22,12 +23,14 @@ RESERVE_MB = 8
 ALIVE = SimpleNamespace(node=node(4))
 
 
-def refusal(free_mb, response):
+def refusal(free_mb, response, stalled=(), moves=()):
     """Node 1 must copy 100 MB when node 4 is removed. `response` is what `hello` gets at the address of node 4."""
     table = PartitionTable.initial(map(node, (1, 2, 3, 4)), replica_num=3, slot_count=SLOT_COUNT)
     name = next(name for name in map("root.hall{}".format, range(99)) if table.header_of(slot_of(name)) == 2)
     state = MetaState(roster=Roster.bootstrapped(table), placement=Placement(sizes={name: {slot_of(name): 100 * MIB}}))
-    context = Mock(settings=Settings(disk_reserve_mb=RESERVE_MB))
+    for source, target in moves:
+        state = replace(state, moves=state.moves.plan(source, target, table.slots_of(source)[:1]))
+    context = Mock(settings=Settings(disk_reserve_mb=RESERVE_MB), stalled_nodes=frozenset(stalled))
     context.peers.introduce = AsyncMock(side_effect=[response])
     spare = {identifier: (mb - 2 * RESERVE_MB) * MIB for identifier, mb in free_mb.items()}
     try:
@@ -52,3 +55,14 @@ def test_the_refusal_names_only_the_node_that_needs_room():
 )
 def test_a_removal_passes_if(free_mb, response):
     assert None is refusal(free_mb, response)
+
+
+def test_the_only_stalled_node_does_not_wait_for_a_move_but_needs_room_without_one():
+    assert None is refusal({1: 20}, ALIVE, stalled=[4], moves=[(1, 3)])
+    assert "lacks 88 MB" in refusal({1: 20}, ALIVE, stalled=[4])
+
+
+@pytest.mark.parametrize("stalled", [[], [1], [1, 4]])
+def test_any_other_removal_that_may_not_fit_waits_for_a_move(stalled):
+    with pytest.raises(ChangeRunning):
+        refusal({1: 20}, ALIVE, stalled, moves=[(1, 3)])

@@ -136,3 +136,14 @@ def test_the_last_voter_stays_one():
     assert [of([1, 2])] == Meta(roster).run()
     left = roster_of(1, 2, replica_num=1).after_removing(node(1), is_urgent=False).after_membership(of([1]), 6)
     assert None is next_meta_membership(left, left.membership, NOBODY, NOBODY)
+
+
+def test_a_node_that_is_not_admitted_becomes_neither_a_learner_nor_a_voter():
+    assert None is next_group_membership(of([1, 2, 3]), ids(1, 2, 4), ids(1, 2, 3, 4), admits=lambda node: False)
+
+
+def test_a_stalled_node_does_not_hold_up_the_successor_of_a_dead_one():
+    roster = roster_of(1, 2, 3, 4).after_removing(node(1), is_urgent=False).after_adding(node(9))
+    roster = roster.after_membership(of([2, 3, 4], [1, 9]), 50)
+    due = next_meta_membership(roster, roster.membership, ids(9), ids(1), silent=ids(2), stalled=ids(1))
+    assert of([2, 3, 4, 9], [1]) == due
