@@ -1,9 +1,10 @@
-"""All running replicas are damaged, each on another day. The nodes have default settings, and disks at 80 %.
+"""All running replicas are damaged, each on another day, or in another tile of one span.
 
-Mounting the disks needs root.
+The nodes have default settings, and disks at 80 %. Mounting the disks needs root.
 """
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import psutil
@@ -16,17 +17,34 @@ from tests.damage.faults import flip
 from tests.process import small_disks
 from tests.process.clusters import Writer, all_written, log_of, report_of
 from tests.process.conftest import is_alive, wait_for
-from tests.process.test_nearly_full_disks import DATABASE, Plant, data_files, times_of
+from tests.process.scenes import SceneNodes, files_before, wait_for_tiles_before
+from tests.process.test_nearly_full_disks import CELLS_A_DAY, DATABASE, Plant, data_files, times_of
 from tests.process.test_returns import OF_THE_NODE
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 
 DAYS = 4
 REPAIR_TIMEOUT_S = 90
+AFTER_SPAN = times_of(32)[0]
+
+
+@pytest.fixture(params=[False, True], ids=["days", "tiles"])
+def is_ordered(request):
+    return request.param
 
 
 @pytest.fixture
-def plant(tmp_path, monkeypatch):
+def scene(is_ordered, tmp_path, monkeypatch):
+    return SceneNodes(monkeypatch, tmp_path, CELLS_A_DAY if is_ordered else 0)
+
+
+@pytest.fixture
+def file_to_damage(is_ordered):
+    return tile_of_span if is_ordered else file_of_day
+
+
+@pytest.fixture
+def plant(scene, is_ordered, tmp_path, monkeypatch):
     # A fifth of the disk must exceed the default reserve. The image is sparse.
     monkeypatch.setitem(small_disks.MAKE_COMMANDS, "ext4", ("12G", "mkfs.ext4 -q -m 0 -b 4096 -N 20000"))
     cluster = LocalCluster.open(tmp_path / "cluster", node_count=3)
@@ -38,6 +56,11 @@ def plant(tmp_path, monkeypatch):
         for day in range(DAYS):
             plant.write_day()
             wait_for(lambda day=day: all(len(data_files(node)) > day for node in cluster.nodes), "the flushes")
+        if is_ordered:
+            with plant.session() as session:
+                session.execute(f"INSERT INTO {DATABASE}.later(time, v) VALUES ({AFTER_SPAN}, 1)")
+                session.execute("FLUSH")
+            wait_for_tiles_before(cluster.nodes, AFTER_SPAN)
         for node in cluster.nodes:
             small_disks.fill_to_80_percent(node.directory)
         yield plant
@@ -51,6 +74,13 @@ def file_of_day(node, day):
 
     (path,) = filter(has_day, data_files(node).values())
     return path
+
+
+def tile_of_span(node, number):
+    tiles = files_before(node.directory, AFTER_SPAN)
+    whole_span = (True, times_of(0)[0], times_of(DAYS - 1)[-1])
+    assert {whole_span} == {(file.is_tile, file.min_time, file.max_time) for file in tiles.values()}
+    return sorted(tiles, key=lambda path: tiles[path].series)[number]
 
 
 def wait_for_repairs(nodes):
@@ -80,43 +110,52 @@ def writing(plant):
 
 
 def test_three_nodes_that_start_with_damage_repair_each_other_and_their_rescue_loses_nothing(
-    plant, run_command, tmp_path
+    plant, scene, file_to_damage, run_command, tmp_path
 ):
     cluster = plant.cluster
     for node in cluster.nodes:
         cluster.kill(node)
-    damaged = [file_of_day(node, day) for day, node in enumerate(cluster.nodes)]
+    damaged = [file_to_damage(node, number) for number, node in enumerate(cluster.nodes)]
     for path in damaged:
         flip(path, 0.999)
     directories = [word for node in cluster.nodes for word in ("--from-dir", str(node.directory))]
     rescued = run_command("backup", str(tmp_path / "rescued"), *directories)
     assert 0 == rescued.returncode, rescued
 
+    scene.hold_copies()
     for node in cluster.nodes:
         cluster.start_node(node)
     cluster.wait_until_ready()
     with writing(plant) as writer:
+        scene.kill_either_side(cluster)
         wait_for_repairs(cluster.nodes)
         plant.assert_all_replicas_are_whole(writer)
     assert_backup_is_whole(plant, tmp_path / "rescued", run_command)
 
 
-def test_two_damaged_survivors_are_backed_up_and_their_dead_member_is_replaced(plant, run_command, tmp_path):
+def test_two_damaged_survivors_are_backed_up_and_their_dead_member_is_replaced(
+    plant, scene, file_to_damage, run_command, tmp_path
+):
     cluster = plant.cluster
     first, second, dead = cluster.nodes
     dead_id = report_of(dead).node.identifier
     cluster.kill(dead)
     for name in OF_THE_NODE:
         shutil.move(dead.directory / name, tmp_path / name)
-    damaged = [file_of_day(first, 0), file_of_day(second, 1)]
+    damaged = [file_to_damage(first, 0), file_to_damage(second, 1)]
+    scene.hold_copies()
     for path in damaged:
         flip(path, 0.1)
     with plant.session(first) as session:
         session.execute(f"DELETE TIMESERIES {DATABASE}.d00.old")
         session.execute("FLUSH")
 
-    with writing(plant) as writer:
-        saved = run_command("backup", str(tmp_path / "saved"), "--node", f"{first.ip}:{first.client_port}")
+    with writing(plant) as writer, ThreadPoolExecutor(1) as pool:
+        backup = pool.submit(
+            run_command, "backup", str(tmp_path / "saved"), "--node", f"{first.ip}:{first.client_port}"
+        )
+        scene.kill_either_side(cluster)
+        saved = backup.result()
         assert 0 == saved.returncode, saved
         try:
             replaced = run_command("replace", str(dead_id), "-c", str(dead.directory / "conf"))

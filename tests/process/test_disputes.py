@@ -1,9 +1,8 @@
 """A real node stores a wrong value. An operator follows the advice, and every replica ends with the chosen points.
 
-The disks are 80 % full. Mounting them needs root.
+Either side is killed during each `resolve`. The disks are 80 % full. Mounting them needs root.
 """
 
-import os
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -20,13 +19,19 @@ from iotdb_cluster.client.admin.status import ask_cluster
 from tests.certificates import as_settings, issued
 from tests.process import small_disks
 from tests.process.clusters import has_settled, log_of, report_of, running
-from tests.process.conftest import PROJECT, wait_for
+from tests.process.conftest import wait_for
+from tests.process.scenes import SceneNodes, wait_for_tiles_before
 
-pytestmark = [pytest.mark.process, pytest.mark.long]
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
+
+on_both_layouts = pytest.mark.parametrize("is_ordered", [False, True], ids=["days", "tiles"])
 
 METER = "root.plant.meter"
 RIGHT, WRONG = 4711.25, 4712.25
 DAY_MS = 86_400_000
+AFTER_SPAN = 32 * DAY_MS
+NEIGHBOURS = ["root.plant.boiler", "root.plant.oven", "root.plant.press"]
+PARTITION_CELLS = 60_000
 
 
 def meta_address(node):
@@ -34,13 +39,17 @@ def meta_address(node):
 
 
 class Plant:
-    def __init__(self, cluster, run_command, switch, **tls):
+    def __init__(self, cluster, scene, run_command, switch, **tls):
         self.cluster = cluster
         self.points = {}
+        self._neighbour_points = {}
+        self._scene = scene
         self._run_command = run_command
         self._switch = switch
         self._tls = tls
-        self.session = Session([(node.ip, node.client_port) for node in cluster.nodes], repeatable=True, **tls)
+        self.session = Session(
+            [(node.ip, node.client_port) for node in cluster.nodes], timeout_ms=120_000, repeatable=True, **tls
+        )
         wait_for(lambda: has_settled(cluster, len(cluster.nodes)), "nothing changes")
         self.write({0: 1.5})
         self.header = report_of(cluster.nodes[0]).header_of(METER)
@@ -53,6 +62,18 @@ class Plant:
         noise = Random(day)
         self.write({day * DAY_MS + row: noise.random() for row in range(rows)})
         self.session.execute("FLUSH")
+
+    def order_first_span(self):
+        """The neighbours give the span several tiles with the same times."""
+        times = range(0, 4 * DAY_MS, 10_000)
+        for device in NEIGHBOURS:
+            noise = Random(device)
+            values = [noise.random() for _ in times]
+            self.session.insert_tablet(device, ["kwh"], ["DOUBLE"], list(times), [values])
+            self._neighbour_points[device] = dict(zip(times, values, strict=True))
+        self.write({AFTER_SPAN: 1.5})
+        self.session.execute("FLUSH")
+        wait_for_tiles_before(self.cluster.nodes, AFTER_SPAN)
 
     def break_memory(self, node):
         self._switch.write_text(str(report_of(node).pid))
@@ -80,30 +101,39 @@ class Plant:
         for node in self.cluster.nodes:
             assert f"{meta_address(node)}  {WRONG if node is faulty else RIGHT}" in shown.stdout
         advice = re.search(r"iotdb-cluster (resolve \w+ --take) HOST", shown.stdout)[1]
-        taken = self.command(*advice.split(), meta_address(chosen), "--timeout", "90")
+        self._scene.hold_copies()
+        with ThreadPoolExecutor(1) as pool:
+            resolution = pool.submit(self.command, *advice.split(), meta_address(chosen), "--timeout", "90")
+            self._scene.kill_either_side(self.cluster)
+        taken = resolution.result()
         assert 0 == taken.returncode, taken
         assert "replicas_differ" not in {problem.kind for problem in self.status().problems}
 
-    def points_at(self, node):
+    def points_at(self, node, device=METER):
         with SeriesReader((node.ip, node.meta_port)) as reader:
-            series = reader.read(f"{METER}.kwh")
+            series = reader.read(f"{device}.kwh")
         return dict(zip(series.times.tolist(), series.values.tolist(), strict=True))
 
-    def check_after_kill(self):
+    def restart_all(self):
         for node in self.cluster.nodes:
             self.cluster.kill(node)
         self.cluster.start()
         self.cluster.wait_until_ready()
+
+    def check_after_kill(self):
+        self.restart_all()
         for node in self.cluster.nodes:
-            assert set() == self.points.items() ^ self.points_at(node).items(), node.name
+            for device, points in {METER: self.points, **self._neighbour_points}.items():
+                assert set() == points.items() ^ self.points_at(node, device).items(), (node.name, device)
 
 
 @pytest.fixture
-def plant_of(run_command, monkeypatch, tmp_path):
+def plant_of(is_ordered, run_command, monkeypatch, tmp_path):
     switch = tmp_path / "faulty"
     switch.write_text("")
     monkeypatch.setenv("FAULTY_MEMORY_FILE", str(switch))
-    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(Path(__file__).with_name("faulty_memory")), str(PROJECT)]))
+    monkeypatch.setenv("PYTHONPATH", str(Path(__file__).with_name("faulty_memory")))
+    scene = SceneNodes(monkeypatch, tmp_path, PARTITION_CELLS if is_ordered else 0)
     # A fifth of the disk must exceed the default reserve. The image is sparse.
     monkeypatch.setitem(small_disks.MAKE_COMMANDS, "ext4", ("12G", "mkfs.ext4 -q -m 0 -b 4096 -N 20000"))
 
@@ -112,7 +142,7 @@ def plant_of(run_command, monkeypatch, tmp_path):
         stack.enter_context(small_disks.running_on_small_disks(cluster))
         for node in cluster.nodes:
             small_disks.fill_to_80_percent(node.directory)
-        plant = Plant(cluster, run_command, switch, **(tls or {}))
+        plant = Plant(cluster, scene, run_command, switch, **(tls or {}))
         stack.callback(plant.session.close)
         return plant
 
@@ -122,11 +152,14 @@ def plant_of(run_command, monkeypatch, tmp_path):
         image.unlink()
 
 
-def test_an_outvoted_leader_overwrites_no_replica(plant_of, tmp_path):
+@on_both_layouts
+def test_an_outvoted_leader_overwrites_no_replica(plant_of, is_ordered, tmp_path):
     plant = plant_of(3, memtable_limit_mb=2, log_keep_mb=1, segment_max_mb=1)
     cluster = plant.cluster
     for day in range(1, 3):
         plant.write_day(day, rows=20_000)
+    if is_ordered:
+        plant.order_first_span()
     faulty = plant.leader()
     plant.break_memory(faulty)
     plant.write({DAY_MS + 7: RIGHT})
@@ -152,20 +185,24 @@ def test_an_outvoted_leader_overwrites_no_replica(plant_of, tmp_path):
     plant.check_after_kill()
 
 
-def test_a_wrong_value_is_found_and_replaced_while_its_partition_is_being_written(plant_of):
+@on_both_layouts
+def test_a_wrong_value_is_found_and_replaced_while_its_partition_is_being_written(plant_of, is_ordered):
     """Five seconds stand for the hour between two flushes. After its restart, one node flushes at other rows."""
     plant = plant_of(3, flush_interval_s=5)
+    if is_ordered:
+        plant.order_first_span()
+    begin = max(plant.points)
     faulty = plant.cluster.nodes[2]
     next_values = []
     end = Event()
 
     def write_steadily():
         while not end.wait(0.1):
-            plant.write({60_000 * len(plant.points): next_values.pop() if next_values else 1.5})
+            plant.write({begin + 60_000 * len(plant.points): next_values.pop() if next_values else 1.5})
 
     def is_compared_in_part():
         comparison = plant.status().comparisons.get(plant.header)
-        return comparison is not None and (comparison.equal_before or 0) > 100 * 60_000
+        return comparison is not None and (comparison.equal_before or 0) > begin + 100 * 60_000
 
     with ThreadPoolExecutor(1) as pool:
         writer = pool.submit(write_steadily)
@@ -184,13 +221,32 @@ def test_a_wrong_value_is_found_and_replaced_while_its_partition_is_being_writte
     plant.check_after_kill()
 
 
-def test_two_replicas_are_resolved_over_tls(plant_of, tmp_path):
+@on_both_layouts
+def test_two_replicas_are_resolved_over_tls(plant_of, is_ordered, tmp_path):
     files = issued(tmp_path, "a", "127.0.0.1")
     plant = plant_of(2, tls={"ca_file": files["ca_file"]}, **as_settings(files, "require"))
+    if is_ordered:
+        plant.order_first_span()
     faulty, other = plant.cluster.nodes
     plant.break_memory(faulty)
     plant.write({7: RIGHT})
     plant.session.execute("FLUSH")
     plant.wait_for_message("no majority for one side")
     plant.resolve(faulty, chosen=other)
+    plant.check_after_kill()
+
+
+@pytest.mark.parametrize("is_ordered", [True], ids=["tiles"])
+def test_a_wrong_value_has_gone_into_a_tile_before_the_first_comparison(plant_of, monkeypatch):
+    monkeypatch.setenv("FIRST_COMPARISON_MS", str(DAY_MS))
+    plant = plant_of(3)
+    chosen, _, faulty = plant.cluster.nodes
+    plant.break_memory(faulty)
+    plant.write({DAY_MS + 7: RIGHT})
+    plant.order_first_span()
+    monkeypatch.delenv("FIRST_COMPARISON_MS")
+    plant.restart_all()
+    plant.wait_for_message(f"A majority disagrees with {meta_address(faulty)}")
+    plant.resolve(faulty, chosen)
+    wait_for_tiles_before(plant.cluster.nodes, AFTER_SPAN)
     plant.check_after_kill()

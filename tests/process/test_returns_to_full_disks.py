@@ -1,7 +1,11 @@
-"""With default settings, a node returns to a disk at 80 % although its copy does not fit. Mounting needs root."""
+"""A node returns to a disk at 80 % although its copy does not fit. Mounting needs root.
+
+Each scene runs with default settings, and at a sixteenth of that size on ordered history.
+"""
 
 import os
 import time
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -10,18 +14,32 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from tests.process.clusters import log_of, report_of
 from tests.process.conftest import wait_for
+from tests.process.scenes import SceneNodes, wait_for_tiles_before
 from tests.process.small_disks import MAKE_COMMANDS, fill_to_80_percent, running_on_small_disks
-from tests.process.test_nearly_full_disks import CHANGE_TIMEOUT_S, DATABASE, DAY_MS, FIELDS, Plant, data_files
+from tests.process.test_nearly_full_disks import CHANGE_TIMEOUT_S, DATABASE, DAY_MS, FIELDS, SETTINGS, Plant, data_files
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_800)]
 
-DISK_SIZE = "2000M"
-"""A fifth of it and the ballast exceed `disk_reserve_mb`. A copy may use 380 MB of that, or 480 if it frees space."""
+
+class Scale(NamedTuple):
+    disk_size: str
+    rows_a_day: int
+    settings: dict
+    is_ordered: bool = False
+
+
+FULL = Scale("2000M", 225_000, {})
+"""A day has 18 MB. A fifth of the disk and the ballast exceed `disk_reserve_mb`.
+
+A copy may use 380 MB of that, or 480 if it frees space.
+"""
+ORDERED = Scale("128M", 14_000, SETTINGS | {"disk_reserve_mb": 10, "slot_move_mb_per_second": 4}, is_ordered=True)
+UNORDERED_DAYS = 5
+"""A span has at most a twentieth of the disk, and the last one has not ended."""
+LAYOUTS = ["days", "tiles"]
 FIRST_DAY = 18_675
 """It is fixed, because the borders of the partitions decide how large the ranges are."""
 DAYS = 32
-ROWS_A_DAY = 225_000
-"""A day has 18 MB."""
 FIRST_STEP_TIMEOUT_S = 120
 DEVICE = f"{DATABASE}.press"
 
@@ -29,19 +47,25 @@ DEVICE = f"{DATABASE}.press"
 class LargePlant(Plant):
     """`days` and `prices` are what every replica must have."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, scale):
         super().__init__(cluster)
+        self._scale = scale
         self.days = []
         self.prices = {}
 
     def write_days(self, first, count):
+        rows = self._scale.rows_a_day
         with self.session() as session:
             for day in range(first, first + count):
-                columns = dict(zip(FIELDS, values_of(day), strict=True))
-                table = pa.table({"device": np.repeat("press", ROWS_A_DAY), "time": times_of(day), **columns})
+                columns = dict(zip(FIELDS, values_of(day, rows), strict=True))
+                table = pa.table({"device": np.repeat("press", rows), "time": times_of(day, rows), **columns})
                 session.insert_table(table, prefix=DATABASE)
                 self.days.append(day)
             session.execute("FLUSH")
+
+    def wait_for_ordering(self, nodes):
+        if self._scale.is_ordered:
+            wait_for_tiles_before(nodes, self.days[-UNORDERED_DAYS] * DAY_MS)
 
     def execute(self, statement):
         with self.session() as session:
@@ -61,6 +85,7 @@ class LargePlant(Plant):
 
     def compare_all_replicas(self):
         """A weak read uses the node's own replica."""
+        rows = self._scale.rows_a_day
         wait_for(lambda: self.is_level(self.cluster.nodes), "all replicas are level", CHANGE_TIMEOUT_S)
         for node in self.cluster.nodes:
             with self.session(node) as session:
@@ -69,19 +94,19 @@ class LargePlant(Plant):
                     during = f"time >= {day * DAY_MS} AND time < {(day + 1) * DAY_MS}"
                     table = session.query(f"SELECT {', '.join(FIELDS)} FROM {DEVICE} WHERE {during}").to_arrow()
                     times, *columns = table.columns
-                    assert np.array_equal(times_of(day), times.cast(pa.int64()))
-                    assert np.array_equal(values_of(day), [column.to_numpy() for column in columns])
+                    assert np.array_equal(times_of(day, rows), times.cast(pa.int64()))
+                    assert np.array_equal(values_of(day, rows), [column.to_numpy() for column in columns])
                 (counts,) = session.query(f"SELECT count(*) FROM {DEVICE}")
-                assert {len(self.days) * ROWS_A_DAY} == set(tuple(counts)[-len(FIELDS) :])
+                assert {len(self.days) * rows} == set(tuple(counts)[-len(FIELDS) :])
                 assert self.prices == dict(map(tuple, session.query(f"SELECT price FROM {DATABASE}.*")))
 
 
-def times_of(day):
-    return day * DAY_MS + np.arange(ROWS_A_DAY) * (DAY_MS // ROWS_A_DAY)
+def times_of(day, rows):
+    return day * DAY_MS + np.arange(rows) * (DAY_MS // rows)
 
 
-def values_of(day):
-    return np.random.default_rng(day).random((len(FIELDS), ROWS_A_DAY))
+def values_of(day, rows):
+    return np.random.default_rng(day).random((len(FIELDS), rows))
 
 
 def is_complete(node):
@@ -91,19 +116,23 @@ def is_complete(node):
 
 @pytest.fixture
 def plant(request, tmp_path, monkeypatch):
-    disk_size = getattr(request, "param", DISK_SIZE)
-    monkeypatch.setitem(MAKE_COMMANDS, "ext4", (disk_size, MAKE_COMMANDS["ext4"][1]))
-    cluster = LocalCluster.open(tmp_path / "cluster", node_count=3)
+    scale = request.param
+    if scale.is_ordered:
+        SceneNodes(monkeypatch, tmp_path, partition_cells=len(FIELDS) * scale.rows_a_day)
+    monkeypatch.setitem(MAKE_COMMANDS, "ext4", (scale.disk_size, MAKE_COMMANDS["ext4"][1]))
+    cluster = LocalCluster.open(tmp_path / "cluster", node_count=3, settings=scale.settings)
     with running_on_small_disks(cluster):
-        plant = LargePlant(cluster)
+        plant = LargePlant(cluster, scale)
         plant.execute(f"CREATE DATABASE {DATABASE}")
         plant.write_days(FIRST_DAY, DAYS)
         wait_for(lambda: plant.is_level(cluster.nodes), "all replicas are level")
+        plant.wait_for_ordering(cluster.nodes)
         yield plant
     for image in tmp_path.glob("*.img"):
         image.unlink()
 
 
+@pytest.mark.parametrize("plant", [FULL, ORDERED], ids=LAYOUTS, indirect=True)
 def test_all_that_the_node_has_is_expired(plant):
     absent = plant.cluster.nodes[2]
     plant.cluster.kill(absent)
@@ -112,11 +141,12 @@ def test_all_that_the_node_has_is_expired(plant):
     wait_for(lambda: not data_files(plant.cluster.nodes[0]), "the old days expire", CHANGE_TIMEOUT_S)
     today = time.time_ns() // 1_000_000 // DAY_MS
     plant.write_days(today - DAYS, DAYS - 2)
+    plant.wait_for_ordering(plant.cluster.nodes[:2])
     plant.return_with_kills(absent)
     plant.compare_all_replicas()
 
 
-@pytest.mark.parametrize("plant", ["2800M"], indirect=True)
+@pytest.mark.parametrize("plant", [FULL._replace(disk_size="2800M"), ORDERED], ids=LAYOUTS, indirect=True)
 def test_a_price_for_each_day_has_changed_the_whole_history(plant):
     """Of the 605 MB that differ, 501 are one range until folds have split the files. A copy may use about 535."""
     absent = plant.cluster.nodes[2]
@@ -128,6 +158,7 @@ def test_a_price_for_each_day_has_changed_the_whole_history(plant):
     plant.compare_all_replicas()
 
 
+@pytest.mark.parametrize("plant", [FULL, ORDERED], ids=LAYOUTS, indirect=True)
 def test_a_node_rejoins_beside_its_old_files(plant, run_command):
     node = plant.cluster.nodes[2]
     plant.cluster.kill(node)

@@ -7,10 +7,15 @@ from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.server.node import ordering_keeper
 from tests.upgrade.short_partitions import shorten_partitions
 
-if __name__ == "__main__":
-    cells = int(sys.argv[1])
-    shorten_partitions(cells, tile_cells=2 * cells, band_points=cells // 32)
+
+def order_quickly(cells, tile_cells):
+    shorten_partitions(cells, tile_cells=tile_cells, band_points=cells // 32)
     history_checks.ROUND_MS = 2_000
     ordering_keeper.ROUND_MS = 2_000
     ordering_keeper.IDLE_MS = 200
+
+
+if __name__ == "__main__":
+    cells = int(sys.argv[1])
+    order_quickly(cells, tile_cells=2 * cells)
     sys.exit(main(sys.argv[2:]))

@@ -9,12 +9,10 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.errors import Corruption
-from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.types.formats import FORMAT_9, NEWEST_FORMAT
 from tests.process.conftest import wait_for
+from tests.process.scenes import files_before, has_only_tiles_before
 from tests.process.small_disks import OTHER_FILE, fill_to_80_percent, small_disk
-from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.upgrade.releases import (
     PROJECT,
     RELEASE_0_8_0,
@@ -78,18 +76,11 @@ def assert_has_history(machine, database="root.plant"):
 
 
 def old_files(machine):
-    """The files before the last day by their paths. Empty if a job has replaced the catalog during the look."""
-    (directory,) = {path.parent for path in machine.data.glob("data/*/root.plant")}
-    try:
-        catalog = [directory / "manifest", *directory.glob("files-*")]
-        files = load_manifest(MemoryDisk({f"g/{path.name}": path.read_bytes() for path in catalog}), "g").files
-    except (Corruption, FileNotFoundError):
-        return {}
-    return {directory / file.directory_path: file for file in files if file.min_time < LAST_DAY_MS}
+    return files_before(machine.data, LAST_DAY_MS)
 
 
 def is_ordered(machine):
-    return {True} == {file.is_tile for file in old_files(machine).values()}
+    return has_only_tiles_before(machine.data, LAST_DAY_MS)
 
 
 def unfinished_tiles(machine):

@@ -25,6 +25,6 @@ def apply_with_fault(member, entry):
 if "FAULTY_MEMORY_FILE" in os.environ:
     DataGroupMember.apply_entry = apply_with_fault
     history_checks.ROUND_MS = 2_000
-    history_checks.FIRST_COMPARISON_MS = 4_000
+    history_checks.FIRST_COMPARISON_MS = int(os.environ.get("FIRST_COMPARISON_MS", "4000"))
     history_checks.COMPARE_AGAIN_MS = 4_000
     repair.IDLE_MS = 1_000
