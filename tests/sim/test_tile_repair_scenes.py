@@ -2,15 +2,25 @@
 
 import pytest
 
-from tests.sim.stories.background import Status, TurnOff
+from tests.sim.stories.background import Flush, Status, TurnOff
 from tests.sim.stories.ordering import Order
 from tests.sim.stories.questions import Points
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
+from tests.sim.stories.writes import Write
 from tests.sim.test_ordering_scenes import HISTORY, LIMITS, step_of
 from tests.storage.timeseries.content_hash import content_hash
 
 pytestmark = pytest.mark.slow
+
+KINDS = {("a", "d"): ("p INT32", "x INT32"), ("b", "e"): ("q INT32", "y INT32"), ("c", "f"): ("r INT32", "z INT32")}
+"""The names of the devices alternate, and so do those of the measurements. So the ranges of all three tiles overlap."""
+HISTORY_OF_KINDS = [
+    step
+    for first in range(0, 30, 6)
+    for step in (*(Write("root.a", *kind, tuple(range(first, first + 6))) for kind in KINDS.items()), Flush())
+]
+LIMITS_OF_KINDS = LIMITS | {"partition_cells": 72, "band_columns": 2, "band_points": 1_000, "kind_cells": 1}
 
 
 def member_at(node):
@@ -25,7 +35,10 @@ def tiles_at(node):
 
 
 @pytest.mark.parametrize("absent", [(), (TurnOff(2),)], ids=["three start", "two survive"])
-def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent):
+@pytest.mark.parametrize(
+    ("history", "limits"), [(HISTORY, LIMITS), (HISTORY_OF_KINDS, LIMITS_OF_KINDS)], ids=["bands", "kinds"]
+)
+def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history, limits):
     @step_of
     def damage_and_repair(cluster):
         nodes = [node for node in cluster.serving if node.is_alive]
@@ -48,5 +61,5 @@ def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent):
         assert before == [content_hash(member_at(node).store) for node in nodes]
         assert tiles == list(map(tiles_at, nodes))
 
-    setup = Setup(nodes=3, replicas=3, limits=LIMITS)
-    check(setup, *HISTORY, Order(), *absent, damage_and_repair, Points("root.a"), Status())
+    setup = Setup(nodes=3, replicas=3, limits=limits)
+    check(setup, *history, Order(), *absent, damage_and_repair, Points("root.a"), Status())

@@ -1,15 +1,24 @@
 """Finds the files of a helper from which a decayed file can be written again."""
 
+from collections.abc import Sequence
+from operator import attrgetter
+
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of
-from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, may_share_points
+from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild, Twin, may_share_points
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import MarkedSpan, SpanLike, overlapping
 
+_BOUNDS = attrgetter("series", "min_time", "max_time", "rows")
 
-async def rebuild_from(helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile) -> Rebuild | None:
+
+async def rebuild_from(
+    helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile, checksum: Checksum | None
+) -> Rebuild | None:
     """None if the helper cannot vouch for all points that a file of the offer may have had.
 
+    `checksum` is that of the points which the file stored, if it is known.
     The caller must still prove that the times of that file have not changed between both indexes.
     """
     path, times = damaged.database, MarkedSpan(damaged.min_time, damaged.max_time)
@@ -24,6 +33,20 @@ async def rebuild_from(helper: RemoteHistory, offer: RemoteHistory, damaged: Dat
     listed = [period for period in await helper.periods(path, last=times.last) if period.last >= times.first]
     periods = await helper.periods_with_files(path, listed) if listed else []
     inputs = tuple(file for period in periods for file in period.files if may_share_points(damaged, file))
-    if not {unknown.digest for unknown in helper.unknown_in(path)}.isdisjoint(file.digest for file in inputs):
-        return None
-    return Rebuild(damaged, inputs, deletions_of(path, helper.manifest.deletions))
+    deletions = deletions_of(path, helper.manifest.deletions)
+    unusable = {unknown.digest for unknown in helper.unknown_in(path)}
+    intact = tuple(file for file in inputs if file.digest not in unusable)
+    if intact == inputs:
+        return Rebuild(damaged, inputs, deletions)
+    # The ranges of two tiles overlap if the names of two kinds of device alternate. Only a twin tells them apart.
+    twin = _twin_among(intact, damaged, checksum)
+    lacks_only_tiles = all(file.is_tile for file in inputs if file.digest in unusable)
+    return Rebuild(damaged, intact, deletions, twin) if twin is not None and lacks_only_tiles else None
+
+
+def _twin_among(files: Sequence[DataFile], damaged: DataFile, checksum: Checksum | None) -> Twin | None:
+    for file in files:
+        is_provable = checksum is not None or file.digest == damaged.digest
+        if file.is_tile and _BOUNDS(file) == _BOUNDS(damaged) and is_provable:
+            return Twin(file.digest, checksum)
+    return None

@@ -16,11 +16,12 @@ from iotdb_cluster.errors import Corruption, JobFailed
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.jobs.check import damaged_files, without_files
 from iotdb_cluster.storage.timeseries.jobs.snapshots import restricted
-from iotdb_cluster.storage.timeseries.ordering.rebuild import rebuilt
+from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers, rebuilt
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -70,8 +71,9 @@ class RangeRescue:
         decayed = [file for file in plan.manifest.files if paths[file.directory_path] in self._decayed]
         manifest = plan.manifest
         lost: list[DataFile] = []
+        checksums = replica.history.checksums_of(self._database, offer.widened)
         for file in decayed:
-            mended = await self._with_rebuilt(file, manifest, offer, paths)
+            mended = await self._with_rebuilt(file, checksums.stored_in(file), manifest, offer, paths)
             if mended is None:
                 lost.append(file)
             else:
@@ -79,19 +81,19 @@ class RangeRescue:
         return CombinedDatabase(without_files(manifest, lost), paths, lost, outvoted)
 
     async def _with_rebuilt(
-        self, file: DataFile, manifest: Manifest, offer: RemoteHistory, paths: dict[str, str]
+        self, file: DataFile, checksum: Checksum | None, manifest: Manifest, offer: RemoteHistory, paths: dict[str, str]
     ) -> Manifest | None:
         """Write a file again from a replica that is damaged only beside it, and add to `paths`. None if none can."""
         times = UnknownRange(file.database, file.min_time, file.max_time, UnknownCause.DECAYED)
         for replica in self._replicas:
             helper = await self._offer_of(replica)
-            rebuild = await rebuild_from(helper, offer, file)
+            rebuild = await rebuild_from(helper, offer, file, checksum)
             if rebuild is None or not RangeSources(offer).is_unchanged_at(helper, times):
                 continue
             place = replica.history.place_at(replica.directory, manifest.format)
             try:
                 mended, written = rebuilt(place, self._header, manifest, rebuild)
-            except JobFailed as failure:
+            except (JobFailed, TwinDiffers) as failure:
                 self._findings.say(f"{replica.source}: its files cannot replace a damaged one: {failure.message}")
                 continue
             paths.update({each.directory_path: helper.path_of(each) for each in written})

@@ -17,10 +17,12 @@ from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import overlapping
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -59,7 +61,9 @@ class RangeOfferMaker:
         wanted: Callable[[Manifest], Iterable[UnknownRange]],
         *,
         may_rebuild: bool,
+        tries_twins: bool,
     ) -> None:
+        self._tries_twins = tries_twins
         self._may_rebuild = may_rebuild and supports(member.cluster_format, Feature.UNKNOWN_RANGES)
         self._member = member
         self._context = member.context
@@ -151,13 +155,17 @@ class RangeOfferMaker:
         rebuilds: list[Rebuild] = []
         for unknown, file in self._rebuildable(own):
             is_wanted = file.is_tile or not (unknown in served or unknown in unproved)
-            rebuild = await rebuild_from(helper, own, file) if is_wanted else None
+            rebuild = await rebuild_from(helper, own, file, self._checksum_of(file)) if is_wanted else None
             if rebuild is not None and range_sources.is_unchanged_at(helper, unknown):
                 rebuilds.append(rebuild)
                 served.add(unknown)
             elif rebuild is not None:
                 unproved.add(unknown)
         return RangeOffers(own, helper, served, unproved - served, rebuilds)
+
+    def _checksum_of(self, file: DataFile) -> Checksum | None:
+        checksums = self._member.store.history.checksums_of(file.database, NONE_WIDENED)
+        return checksums.stored_in(file) if self._tries_twins else None
 
     def _rebuildable(self, own: RemoteHistory) -> Iterator[tuple[UnknownRange, DataFile]]:
         """An invalid file may have wrong bounds. In disputed times, a rebuilt file would overwrite this side."""

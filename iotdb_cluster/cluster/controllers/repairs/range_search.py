@@ -22,6 +22,8 @@ class RangeSearch:
         self.reports: tuple[UnavailableReport, ...] = ()
         self.may_rebuild = True
         """False once a rebuilt file has failed its proof. Whole ranges need no job."""
+        self.without_twins: set[NodeId] = set()
+        """The members whose tile had the bounds of a damaged one, but other points."""
         self._served: set[UnknownRange] = set()
         self._refused: dict[NodeId, set[UnknownRange]] = {}
         self._with_invalid: set[NodeId] = set()

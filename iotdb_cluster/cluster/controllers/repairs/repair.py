@@ -52,6 +52,7 @@ from iotdb_cluster.errors import Busy, Corruption, FileDamaged, JobFailed, Malfo
 from iotdb_cluster.pending import Pending, backoff_ms, pause
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.slots.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside, move_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
@@ -293,6 +294,8 @@ class RepairController:
                 await self._repair(source, group, takes_invalid=takes_invalid)
             except RequestError as error:
                 log.info("data_group_not_repaired_yet", group=group, source=str(source), reason=str(error))
+                if isinstance(error, TwinDiffers):
+                    damaged.search.without_twins.add(source.identifier)
                 if isinstance(error, NotClosed):
                     break
         damaged.search.end_round(self._groups.serving(group), others)
@@ -400,7 +403,9 @@ class RepairController:
         await self._check_source(source, group)
         needed = _needed_index(await context.runtime.run_in_turn(lambda: self._log(group)))
         await member.flushing.flush_up_to(needed, Deadline.after(context.clock, CLOSE_MS))
-        return RangeOfferMaker(member, ask, wanted, may_rebuild=search.may_rebuild and accepted is None)
+        may_rebuild = search.may_rebuild and accepted is None
+        tries_twins = source.identifier not in search.without_twins
+        return RangeOfferMaker(member, ask, wanted, may_rebuild=may_rebuild, tries_twins=tries_twins)
 
     async def _take_ranges(
         self, member: DataGroupMember, offers: RangeOffers, search: RangeSearch, *, takes_invalid: bool

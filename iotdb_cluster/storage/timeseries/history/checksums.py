@@ -62,6 +62,10 @@ class PeriodChecksums:
         """The checksum, if it was computed before. This reads no data file."""
         return self._cache.get(period.key(self.conversions))
 
+    def stored_in(self, tile: DataFile) -> Checksum | None:
+        """The checksum of all points of a tile, without deletions or conversions, if it was computed before."""
+        return self._cache.get(Period(tile.min_time, tile.max_time, (tile,), ()).key(b""))
+
     def remember(self, period: Period, checksum: Checksum) -> None:
         """Take the checksum of the replica whose files and deletions these are."""
         self._cache.put(period.key(self.conversions), checksum)

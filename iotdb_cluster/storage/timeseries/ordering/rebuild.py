@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
@@ -25,16 +27,34 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import write_data_file
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, Indexed
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import spans_without
+
+
+class TwinDiffers(FileDamaged):
+    """A tile has the bounds of the damaged one, but other points. Replicas take in late points at different times."""
+
+
+@dataclass(frozen=True, slots=True)
+class Twin:
+    """A tile of another replica that should store the same points as the damaged one. It then tells their series."""
+
+    digest: bytes
+    checksum: Checksum | None
+    """That of the damaged tile. Equal digests need none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rebuild:
-    """`inputs` are all files of another replica that may share a point with `damaged`. `deletions` are theirs."""
+    """`inputs` are all files of another replica that may share a point with `damaged`. `deletions` are theirs.
+
+    With a `twin` among them, only its series are written. Other tiles may be missing, because tiles share no point.
+    """
 
     damaged: DataFile
     inputs: tuple[DataFile, ...]
     deletions: tuple[Deletion, ...]
+    twin: Twin | None = None
 
 
 def may_share_points(file: DataFile, other: DataFile) -> bool:
@@ -57,7 +77,8 @@ def rebuilt(
 ) -> tuple[Manifest, list[DataFile]]:
     """Return the manifest, which must have its series, with new files instead of the damaged one. Also return these.
 
-    The verified inputs are in `place`, and so are the new files. Raise `JobFailed`, or what `check_stop` raises.
+    The verified inputs are in `place`, and so are the new files.
+    Raise `JobFailed`, `TwinDiffers`, or what `check_stop` raises.
     """
     (database,) = [each for each in manifest.databases if each.path == rebuild.damaged.database]
     written = _RebuildJob(place, manifest, database, rebuild, check_stop).write(group) if rebuild.inputs else []
@@ -90,6 +111,7 @@ class _RebuildJob(CompactionJob):
         self._version = manifest.next_version
         self._database = database
         self._damaged = rebuild.damaged
+        self._twin = rebuild.twin
         self._check = check_stop
 
     def write(self, group: int) -> Sequence[Indexed]:
@@ -110,6 +132,8 @@ class _RebuildJob(CompactionJob):
         return written
 
     def _selection(self) -> Selection:
+        if self._twin is not None:
+            return self._series_of(self._twin)
         everything, series = Selection.all_of(self._inputs), self._damaged.series
         if series is None:
             return everything
@@ -117,6 +141,13 @@ class _RebuildJob(CompactionJob):
             frozenset(each for each in everything.devices if series.first_device <= each <= series.last_device),
             frozenset(each for each in everything.names if series.first_measurement <= each <= series.last_measurement),
         )
+
+    def _series_of(self, twin: Twin) -> Selection:
+        tile = [(file, index) for file, index in self._inputs if file.digest == twin.digest]
+        stored = VisibleFiles(self._place, (), NONE_WIDENED, self._check)
+        if twin.digest != self._damaged.digest and stored.checksum(tile) != twin.checksum:
+            raise TwinDiffers(f"its tile with the bounds of {self._damaged.directory_path} has other points")
+        return Selection.all_of(tile)
 
     def _write_shape(self, source: TileRows, shape: TileShape, group: int) -> list[Indexed]:
         source.prepare([shape])
