@@ -138,7 +138,8 @@ def test_all_that_the_node_has_is_expired(plant):
     plant.cluster.kill(absent)
     plant.execute(f"SET TTL TO {DATABASE} {(DAYS + 8) * DAY_MS}")
     plant.days.clear()
-    wait_for(lambda: not data_files(plant.cluster.nodes[0]), "the old days expire", CHANGE_TIMEOUT_S)
+    directory = plant.cluster.nodes[0].directory
+    wait_for(lambda: not any(directory.glob("data/*/root.*/*.parquet")), "the old days expire", CHANGE_TIMEOUT_S)
     today = time.time_ns() // 1_000_000 // DAY_MS
     plant.write_days(today - DAYS, DAYS - 2)
     plant.wait_for_ordering(plant.cluster.nodes[:2])
