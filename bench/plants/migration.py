@@ -33,7 +33,7 @@ def migrate(disk: Disk, directory: str, manifest: Manifest, plant: Plant) -> Non
 
 def _write_summaries(store: GroupStore, plant: Plant) -> None:
     models: dict[tuple[int, int], SummaryContent] = {}
-    with store.pinned_files(DATABASE) as (files, access):
+    with store.reads.pinned_files(DATABASE) as (files, access):
         while (span := next_span(files, store.summaries.coverage(DATABASE, files), damaged=())) is not None:
             first, last = span
             shape = first % plant.period_ms, last - first

@@ -105,12 +105,12 @@ class Plant(Server):
         (member,) = self.node._process._node.groups
 
         def try_to_order():
-            member.store.begin_sweep()
+            member.store.jobs.begin_sweep()
             if not member.flushing.is_busy and (job := begin_ordering(member.store, SOURCE)) is not None:
                 run(job)
-                run(member.store.begin_switch())
+                run(member.store.ordering.begin_switch())
             member.flushing.look_for_work()
-            return all(file.is_tile for file in member.store.data_files() if file.min_time < DAYS * DAY)
+            return all(file.is_tile for file in member.store.files.data_files() if file.min_time < DAYS * DAY)
 
         async def in_turn():
             return await member.context.runtime.run_in_turn(try_to_order)

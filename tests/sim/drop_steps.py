@@ -38,6 +38,6 @@ def orphans(scene: Scene) -> set[str]:
         path
         for node in scene.nodes
         for member in node.node.groups
-        for path in member.store.databases()
+        for path in member.store.schema.databases()
         if path not in node.node.cluster.state.databases
     }

@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.history_scene import DATABASE, DAY_MS, DEVICES, KEPT_ENTRIES, HistoryScene
 from tests.sim.cluster.moving_scene import MINUTE_MS
@@ -27,13 +27,13 @@ COMPARISON_MS = 20_000
 def copied_databases(monkeypatch):
     """The databases of all copies that were installed."""
     databases = set()
-    begin_install = GroupStore.begin_install
+    begin_install = StoreJobs.begin_install
 
-    def noted(store, received, staged):
+    def noted(jobs, received, staged):
         databases.update(database.path for database in received.databases)
-        return begin_install(store, received, staged)
+        return begin_install(jobs, received, staged)
 
-    monkeypatch.setattr(GroupStore, "begin_install", noted)
+    monkeypatch.setattr(StoreJobs, "begin_install", noted)
     return databases
 
 
@@ -45,7 +45,7 @@ def connected_to(scene, node):
 
 
 def store_with(node, series):
-    (store,) = [member.store for member in node.node.groups if member.store.find(series)]
+    (store,) = [member.store for member in node.node.groups if member.store.schema.find(series)]
     return store
 
 
@@ -140,11 +140,11 @@ def test_two_replicas_that_have_each_lost_the_content_of_another_file_repair_eac
     emptied = {}
     for node, choose in zip(scene.nodes, (min, max), strict=True):
         (member,) = scene.replicas_at(node)
-        file = choose(member.store._catalog.files, key=lambda file: file.min_time)
+        file = choose(member.store.files.catalog.files, key=lambda file: file.min_time)
         emptied[node] = f"data/{member.group}/{file.directory_path}"
         node.disk.write_durably(emptied[node], b"")
         node.damaged.add(emptied[node])
-        member.store.note_damage(file.directory_path, "a test")
+        member.store.health.note_damage(file.directory_path, "a test")
     scene.until(lambda: all(node.disk.exists(f"damaged/{path}") for node, path in emptied.items()))
     scene.until(scene.is_undamaged)
     scene.settle()

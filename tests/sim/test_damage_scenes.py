@@ -48,7 +48,9 @@ def add_and_damage_the_headers(scene: MovingScene) -> None:
 def test_a_source_that_serves_a_damaged_file_notices_it() -> None:
     scene = flushed_scene()
     add_and_damage_the_headers(scene)
-    scene.until(lambda: any(member.store.damage for node in scene.nodes[:3] for member in node.node.groups), 10_000)
+    scene.until(
+        lambda: any(member.store.health.damage for node in scene.nodes[:3] for member in node.node.groups), 10_000
+    )
 
 
 def test_a_move_takes_another_source_if_one_serves_a_damaged_file_without_noticing(

@@ -74,13 +74,13 @@ class DisputeScene(HistoryScene):
         return self
 
     def replica_at(self, node):
-        return next((member for member in self.replicas_at(node) if member.store.find(SERIES)), None)
+        return next((member for member in self.replicas_at(node) if member.store.schema.find(SERIES)), None)
 
     def is_outvoted(self, node):
         return any(difference.is_outvoted for difference in node.node.report().differences)
 
     def values(self):
-        return [self.replica_at(node).store.value_at(SERIES, TIME) for node in (self.flipped, *self.others)]
+        return [self.replica_at(node).store.reads.value_at(SERIES, TIME) for node in (self.flipped, *self.others)]
 
     def return_by_snapshot(self, node):
         self.write_until_the_log_is_dropped()
@@ -96,7 +96,7 @@ class DisputeScene(HistoryScene):
         self.settle()
         for device, points in self.points.items():
             stores = [member.store for node in self.nodes for member in self.replicas_at(node)]
-            found = [read_all(store, f"{device}.v") for store in stores if store.find(f"{device}.v")]
+            found = [read_all(store, f"{device}.v") for store in stores if store.schema.find(f"{device}.v")]
             assert [sorted(points.items())] * min(3, len(self.nodes)) == found
         running = [node for node in self.nodes if node.is_alive]
         self.until(lambda: not any(path.endswith("/disputes") for node in running for path in node.disk.files()))

@@ -133,7 +133,7 @@ def test_no_node_reads_a_database_once_its_drop_has_succeeded():
             scene.run_ms(scene.short_ms)
             assert not over or not len(scene.attempt(f"SELECT v FROM {scene.database}.line.d0", late))
         assert None is finish(scene, over)
-        assert not scene.member(scene.home, scene.owner(scene.database)).store.has_database(scene.database)
+        assert not scene.member(scene.home, scene.owner(scene.database)).store.schema.has_database(scene.database)
     assert () == scene.times(late)
 
 

@@ -31,7 +31,7 @@ class Plant:
 
     def _is_faulty(self, job):
         members = (member for node in self.faulty if node.is_alive for member in node.node.groups)
-        return any(member.store._job is job for member in members)
+        return any(member.store.jobs._job is job for member in members)
 
     def write(self):
         """Return the error, if any."""
@@ -44,7 +44,7 @@ class Plant:
 
     def memory_of(self, node):
         """As a multiple of its limit."""
-        return max(member.store.memory_bytes / member.store.memtable_limit_bytes for member in node.node.groups)
+        return max(member.store.memory_bytes / member.store.jobs.memtable_limit_bytes for member in node.node.groups)
 
     def check_points(self):
         assert set(self.acknowledged) <= {time for time, _ in self.scene.rows("SELECT v FROM root.p.d")}

@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.cluster.datagroup import flush_timing
-from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from tests.sim.cluster.oracle import Fate
 from tests.sim.cluster.scene import Scene
 
@@ -13,13 +13,13 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def checks(monkeypatch):
     """The bytes in memory at each check. Heartbeats are so rare that they cause none."""
-    found, wants_flush = [], GroupStore.wants_flush
+    found, wants_flush = [], StoreJobs.wants_flush
 
-    def watched(store, **options):
-        found.append(store.memory_bytes)
-        return wants_flush(store, **options)
+    def watched(jobs, **options):
+        found.append(jobs._state.active_bytes + jobs._state.frozen_bytes)
+        return wants_flush(jobs, **options)
 
-    monkeypatch.setattr(GroupStore, "wants_flush", watched)
+    monkeypatch.setattr(StoreJobs, "wants_flush", watched)
     monkeypatch.setattr(flush_timing, "CHECKS_PER_LIMIT", 10)
     return found
 

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.cluster.datagroup import compaction_timing
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
-from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.system.background_time import CREDIT_MS, TIME_SHARE, Work
 from iotdb_cluster.types.identity import EntryId
 from tests.sim.cluster.scene import Scene
@@ -17,21 +17,21 @@ LIMIT_BYTES = 4_000
 
 
 @pytest.fixture
-def flushes(monkeypatch: pytest.MonkeyPatch) -> dict[GroupStore, list[int]]:
+def flushes(monkeypatch: pytest.MonkeyPatch) -> dict[StoreJobs, list[int]]:
     """For each store, how many thirds of its memory were full at each flush."""
-    found: dict[GroupStore, list[int]] = defaultdict(list)
-    begin_flush = GroupStore.begin_flush
+    found: dict[StoreJobs, list[int]] = defaultdict(list)
+    begin_flush = StoreJobs.begin_flush
 
-    def watched(store: GroupStore, covered: EntryId, context: bytes) -> FlushJob:
-        if store.memory_bytes:
-            found[store].append(3 * store.memory_bytes // store.memtable_limit_bytes)
-        return begin_flush(store, covered, context)
+    def watched(jobs: StoreJobs, covered: EntryId, context: bytes) -> FlushJob:
+        if memory_bytes := jobs._state.active_bytes:
+            found[jobs].append(3 * memory_bytes // jobs.memtable_limit_bytes)
+        return begin_flush(jobs, covered, context)
 
-    monkeypatch.setattr(GroupStore, "begin_flush", watched)
+    monkeypatch.setattr(StoreJobs, "begin_flush", watched)
     return found
 
 
-def first_two(scene: Scene, flushes: dict[GroupStore, list[int]]) -> list[list[int]]:
+def first_two(scene: Scene, flushes: dict[StoreJobs, list[int]]) -> list[list[int]]:
     """Write until each replica has flushed twice."""
     flushes.clear()
     for _ in range(500):
@@ -41,7 +41,7 @@ def first_two(scene: Scene, flushes: dict[GroupStore, list[int]]) -> list[list[i
     return sorted(thirds[:2] for thirds in flushes.values())
 
 
-def test_replicas_flush_at_different_times_also_after_a_flush(flushes: dict[GroupStore, list[int]]) -> None:
+def test_replicas_flush_at_different_times_also_after_a_flush(flushes: dict[StoreJobs, list[int]]) -> None:
     scene = Scene(databases=1, memtable_limit_bytes=LIMIT_BYTES).boot()
     assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, flushes)
     for node in scene.nodes:
@@ -52,7 +52,7 @@ def test_replicas_flush_at_different_times_also_after_a_flush(flushes: dict[Grou
     scene.check_everything()
 
 
-def test_a_single_node_uses_all_its_memory(flushes: dict[GroupStore, list[int]]) -> None:
+def test_a_single_node_uses_all_its_memory(flushes: dict[StoreJobs, list[int]]) -> None:
     scene = Scene(1, databases=1, memtable_limit_bytes=LIMIT_BYTES).boot()
     assert [[3, 3]] == first_two(scene, flushes)
 
@@ -89,7 +89,7 @@ def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(flushes):
 def rows_in_files(scene: Scene) -> set[int]:
     """How many rows the files of each replica have, including replaced ones."""
     stores = [member.store for node in scene.nodes for member in node.node.groups]
-    return {sum(file.rows for file in store._catalog.files) for store in stores} - {0}
+    return {sum(file.rows for file in store.files.catalog.files) for store in stores} - {0}
 
 
 def overwrite_and_flush(scene: Scene) -> None:

@@ -9,7 +9,7 @@ from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
 from iotdb_cluster.protocol.rpc.nodes import introduction_struct
-from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_7, NEWEST_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene
@@ -134,14 +134,14 @@ def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed
     # The leader still counts it as caught up.
     late.crash(power_loss=True)
     scene.write(40)
-    seen, begin_install = [], GroupStore.begin_install
+    seen, begin_install = [], StoreJobs.begin_install
 
-    def watched(store, manifest, staged):
+    def watched(jobs, manifest, staged):
         if manifest.files:
             seen.append(late.node.identity.format)
-        return begin_install(store, manifest, staged)
+        return begin_install(jobs, manifest, staged)
 
-    monkeypatch.setattr(GroupStore, "begin_install", watched)
+    monkeypatch.setattr(StoreJobs, "begin_install", watched)
     late.start()
     scene.member(late).suspend()
     assert FORMAT_3 == late.node.identity.format

@@ -116,14 +116,14 @@ def test_a_damaged_schema_is_written_again_only_when_it_fits(is_requested):
     (path,) = (path for path in node.start_files() if path.startswith(f"data/{scene.group}/schema-"))
     scene.leave_free(node, node.disk.size(path) * 3 // 4)
     node.disk.flip(path, 0)
-    scene.until(lambda: bool(member.store.catalog.damage))
+    scene.until(lambda: bool(member.store.health.catalog.damage))
     if is_requested:
         member.flushing.request()
     scene.run_ms(5_000)
-    assert member.store.catalog.damage
+    assert member.store.health.catalog.damage
 
     scene.leave_free(node, 4 * MIB)
-    scene.until(lambda: not member.store.catalog.damage)
+    scene.until(lambda: not member.store.health.catalog.damage)
 
 
 def test_a_stopping_node_skips_its_last_flush_if_the_disk_has_just_filled(monkeypatch):

@@ -69,7 +69,7 @@ def test_no_move_starts_into_a_group_that_owes_a_discard() -> None:
     for node in dead:
         scene.crash(node)
     scene.run_ms(2 * MOVE_TIMEOUT_S * 1_000 + 5 * scene.short_ms)
-    assert [scene.move.number] == scene.replica(survivor).store.staged_moves()
+    assert [scene.move.number] == scene.replica(survivor).store.moves.staged()
     assert scene.move.number == survivor.node.cluster.state.moves.newest
     waits = f"moves to data group {scene.move.target} wait until it has discarded the aborted move {scene.move.number}"
     assert waits in survivor.node.report().change
@@ -88,7 +88,7 @@ def test_a_member_that_misses_a_discard_deletes_its_staged_files() -> None:
     scene.until(lambda: len(set(scene.bucket_owners())) == 2)
     scene.run_ms(scene.short_ms)
     absent.start()
-    assert [scene.move.number] == scene.replica(absent).store.staged_moves()
+    assert [scene.move.number] == scene.replica(absent).store.moves.staged()
     scene.balanced()
     scene.rest()
-    assert [] == scene.replica(absent).store.staged_moves()
+    assert [] == scene.replica(absent).store.moves.staged()

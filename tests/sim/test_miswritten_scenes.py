@@ -39,7 +39,7 @@ def start_with(scene, mistake, nodes, run_ms=40_000):
 
 
 def has_damage(scene):
-    return [scene.member(node, scene.group).store.damage is not None for node in scene.nodes]
+    return [scene.member(node, scene.group).store.health.damage is not None for node in scene.nodes]
 
 
 def files_aside(scene):
@@ -74,7 +74,7 @@ def test_an_invalid_file_of_all_replicas_is_not_fetched_again_and_no_disk_is_bla
     start_with(scene, wrong_page, scene.nodes, run_ms=3_000)
     for node in scene.nodes[:finders]:
         store = scene.member(node, scene.group).store
-        store.note_damage(max(store.data_files(), key=lambda file: file.min_time).directory_path, "a test")
+        store.health.note_damage(max(store.files.data_files(), key=lambda file: file.min_time).directory_path, "a test")
     scene.run_ms(10_000)
     operator = Operator(scene)
     with patch.object(OfferedFiles, "read", autospec=True, side_effect=OfferedFiles.read) as read:

@@ -39,7 +39,7 @@ def test_a_move_whose_source_dies_in_the_middle_copies_few_bytes_twice(monkeypat
 
     last, _ = pulls_beside(cut_off)[-1]
     assert cut_off.source.node != last.source.node
-    sealed = cut_off.member.store.staging(cut_off.move).sealed()
+    sealed = cut_off.member.store.moves.staging(cut_off.move).sealed()
     unused = [file for _, file in pulls_beside(cut_off) if file.digest not in {each.digest for each in sealed.files}]
     assert sum(file.size for file in unused) < 0.2 * sealed.size_bytes
     survivor = next(node for node in scene.nodes if node.is_alive and node.node.context.me == last.source.node)

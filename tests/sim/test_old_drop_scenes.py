@@ -114,7 +114,7 @@ def test_a_cluster_of_format_4_stores_no_generation():
     scene.sql("FLUSH")
     for node in scene.nodes:
         assert (FORMAT_4, Generations()) == (node.node.identity.format, node.node.cluster.state.generations)
-        assert not any(member.store.has_generations for member in node.node.groups)
+        assert not any(member.store.schema.has_generations for member in node.node.groups)
 
 
 def test_a_drop_that_began_before_the_upgrade_ends_with_a_purge():

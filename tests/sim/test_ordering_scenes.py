@@ -54,7 +54,9 @@ def step_of(action):
 def hours_of_tiles(cluster):
     """For each node, after some rounds."""
     cluster.run_ms(8 * ROUND_MS)
-    of_nodes = [[file for member in node.node.groups for file in member.store.data_files()] for node in cluster.serving]
+    of_nodes = [
+        [file for member in node.node.groups for file in member.store.files.data_files()] for node in cluster.serving
+    ]
     return [{round((file.max_time - file.min_time) / HOUR_MS) for file in own if file.is_tile} for own in of_nodes]
 
 
@@ -103,7 +105,7 @@ def test_ordering_waits_only_for_an_offer_whose_files_are_read(is_read):
     @step_of
     def offer(cluster):
         store, offers = cluster.replicas()[0].store, cluster.node(0).node.offered_files
-        paths = [f"{store.history.directory}/{file.directory_path}" for file in store.data_files()]
+        paths = [f"{store.history.directory}/{file.directory_path}" for file in store.files.data_files()]
         offered = offers.offer(paths, lambda: None)
         if is_read:
             offers.read(paths[0], 0, 1)

@@ -110,7 +110,7 @@ def test_a_member_that_missed_the_install_gives_up_its_links_to_get_room_for_a_s
     scene.until(lambda: bool(scene.newest_state().moves.records))
     move = scene.newest_state().moves.records[0].move
     late = next(node for node in scene.nodes if node is not scene.leader(move.target))
-    scene.until(lambda: bool(scene.member(late, move.target).store.staged_moves()))
+    scene.until(lambda: bool(scene.member(late, move.target).store.moves.staged()))
     scene.crash(late)
     scene.until(lambda: len(set(scene.bucket_owners())) == 2)
     scene.run_ms(5 * scene.short_ms)

@@ -49,7 +49,7 @@ def replica_at(scene, node):
 
 def file_of_day(scene, node, day):
     member = replica_at(scene, node)
-    file = next(file for file in member.store.data_files() if file.min_time // DAY_MS == day)
+    file = next(file for file in member.store.files.data_files() if file.min_time // DAY_MS == day)
     return f"data/{member.group}/{file.directory_path}"
 
 
@@ -185,7 +185,7 @@ def test_a_range_that_nobody_has_is_named_holds_up_no_other_and_waits_for_a_pers
         BackupCalls(scene).back_up(tmp_path)
 
     second = scene.nodes[1]
-    of_that_day = [file for file in replica_at(scene, second).store.data_files() if file.min_time // DAY_MS == 1]
+    of_that_day = [file for file in replica_at(scene, second).store.files.data_files() if file.min_time // DAY_MS == 1]
     first.crash(power_loss=False)
     assert 1 == len(set_aside(first.disk, f"data/{group}", [lost[0]]))
     first.start()
@@ -263,14 +263,16 @@ def test_a_chosen_range_comes_from_the_chosen_member_and_no_other_range_does():
     scene = plant()
     node, source, _ = scene.nodes
     member = replica_at(scene, node)
-    before = set(member.store.data_files())
+    before = set(member.store.files.data_files())
     times = UnknownRange(DATABASE, DAY_MS, DAY_MS, UnknownCause.OUTVOTED)
     with without_repairs():
         chosen, other = damage(scene, node, 1), damage(scene, node, 3)
         done = node.node._controllers.repairs.replace_ranges(member.group, source.node.context.me.identifier, [times])
         scene.until(lambda: done.done)
         done.result()
-        assert {1} == {file.min_time // DAY_MS for file in before if not member.store.data_file(file.directory_path)}
+        assert {1} == {
+            file.min_time // DAY_MS for file in before if not member.store.files.data_file(file.directory_path)
+        }
         assert (True, True) == (node.disk.exists(f"damaged/{chosen}"), node.disk.exists(other))
     scene.until(scene.is_undamaged)
     scene.compare_all_replicas()

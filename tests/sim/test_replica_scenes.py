@@ -65,7 +65,7 @@ def test_one_replica_becomes_three_while_clients_write_and_then_a_node_may_die()
         set_replicas(scene, 3)
         scene.balanced()
         assert {3} == sizes(scene)
-        limits = {member.store.memtable_limit_bytes for node in scene.nodes for member in node.node.groups}
+        limits = {member.store.jobs.memtable_limit_bytes for node in scene.nodes for member in node.node.groups}
         assert max(limits) <= scene.knobs.memtable_limit_bytes, "more groups bring a node no more memory"
         lost = scene.nodes[0]
         scene.crash(lost)
@@ -187,10 +187,10 @@ def test_damage_that_was_found_without_another_replica_is_repaired_once_there_is
         scene.write_everywhere()
     scene.settle()
     victim, member = next(
-        (node, member) for node in scene.nodes for member in node.node.groups if member.store.snapshot().files
+        (node, member) for node in scene.nodes for member in node.node.groups if member.store.snapshots.take().files
     )
-    member.store.note_damage(member.store.snapshot().files[0].directory_path, "a bad sector")
+    member.store.health.note_damage(member.store.snapshots.take().files[0].directory_path, "a bad sector")
     scene.run_ms(2 * repair.IDLE_MS)
-    assert member.store.damage is not None
+    assert member.store.health.damage is not None
     set_replicas(scene, 3)
     scene.until(lambda: any(name.startswith("damaged/") for name in victim.disk.files()))

@@ -20,7 +20,7 @@ def test_a_deposed_leader_serves_a_damaged_range_without_its_uncommitted_deletio
     member = replica_at(scene, deposed)
     scene.cut_off(deposed)
     plan = encode_plan(DeletePlan(2 * DAY_MS, DEVICES[0]))
-    deletion = Payload(member.plan_kind, of_generations((member.store.generation_of(DATABASE),), plan))
+    deletion = Payload(member.plan_kind, of_generations((member.store.schema.generation_of(DATABASE),), plan))
     member.context.runtime.propose(member.group, Proposal((deletion,), (None,)))
     scene.run_ms(100)
     assert member.raft.last_id.index > member.raft.commit_index

@@ -124,7 +124,7 @@ def rescued(directory, *nodes):
         staged = {file.directory_path: f"staged/{file.name}" for file in part.content.files}
         for file in part.content.files:
             bench.disk.write_durably(staged[file.directory_path], part.read(file, 0))
-    bench.store.install(part.content.as_manifest(), staged)
+    bench.store.jobs.install(part.content.as_manifest(), staged)
     return {device: dict(read_all(bench.store, f"{device}.v")) for device in DEVICES}, source.findings.losses
 
 

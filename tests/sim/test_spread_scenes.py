@@ -49,7 +49,9 @@ MOMENTS = {
     "spread": in_meta_log(lambda state: state.slot_map.spread),
     "adopted": lambda scene: any(member.slots.states.slot_map.spread for member in replicas(scene)),
     "planned": in_meta_log(lambda state: state.placement.wanted),
-    "in a split": lambda scene: any(member.store.has_splits and member.flushing.is_busy for member in replicas(scene)),
+    "in a split": lambda scene: any(
+        member.store.files.has_splits and member.flushing.is_busy for member in replicas(scene)
+    ),
     "pulled": lambda scene: any(map(scene.is_pulling, scene.nodes)),
     "fenced": has_step(MoveStep.FENCE),
     "installed": has_step(MoveStep.INSTALL),

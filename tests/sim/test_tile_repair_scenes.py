@@ -24,13 +24,13 @@ LIMITS_OF_KINDS = LIMITS | {"partition_cells": 72, "band_columns": 2, "band_poin
 
 
 def member_at(node):
-    (member,) = [member for member in node.node.groups if member.store.has_database("root.a")]
+    (member,) = [member for member in node.node.groups if member.store.schema.has_database("root.a")]
     return member
 
 
 def tiles_at(node):
     member = member_at(node)
-    tiles = sorted((file for file in member.store.data_files() if file.is_tile), key=lambda file: file.series)
+    tiles = sorted((file for file in member.store.files.data_files() if file.is_tile), key=lambda file: file.series)
     return [f"data/{member.group}/{file.directory_path}" for file in tiles]
 
 

@@ -61,7 +61,7 @@ class ReturnScene(AbsenceScene):
         history = max(store.history.present("root.plant").files, key=lambda file: file.size)
         self.sql(f"INSERT INTO {DEVICE}(time, price) VALUES (0, 1)")
         self.sql("FLUSH")
-        store.begin_sweep()
+        store.jobs.begin_sweep()
         self.until(lambda: history not in store.history.present("root.plant").files)
 
     def ways_back(self):

@@ -39,7 +39,7 @@ def disk_of(name="broken-merged-once"):
 
 
 def points_in(store):
-    return {series.path: read_all(store, series.path) for series in store.series("root")}
+    return {series.path: read_all(store, series.path) for series in store.schema.series("root")}
 
 
 def apply(store, *plans):
@@ -68,7 +68,7 @@ def test_aggregates_take_the_statistics_of_the_right_column(together, is_widened
     if is_widened:
         apply(store, WidenPlan("root.opposite.east.level", DataType.DOUBLE, WidenStep.FINISH, ""))
     paths = [*RETYPED, *[f"{device.path}.s079" for device in DEVICES]]
-    types = {path: store.series(path)[0].data_type for path in paths if not path.endswith("running")}
+    types = {path: store.schema.series(path)[0].data_type for path in paths if not path.endswith("running")}
     expected = {(path, function): [plain(POINTS[path])] for path in types for function, plain in PLAIN.items()}
     assert expected == aggregated(store, types, PLAIN, together=together)
 
@@ -85,7 +85,7 @@ def test_aggregates_take_the_statistics_of_the_right_column(together, is_widened
 def test_a_deletion_in_a_doubled_column_outlasts_a_flush(path):
     store = opened(disk_of())
     apply(store, DeletePlan(POINTS[path][0][0], path))
-    run(store.begin_flush(store.applied, store.context))
+    run(store.jobs.begin_flush(store.applied, store.context))
     assert POINTS[path][1:] == read_all(store, path)
 
 
@@ -94,8 +94,8 @@ def test_a_compaction_writes_ordinary_files():
     store = opened(disk)
     first, last = START + TURN_MS, START + 3 * TURN_MS
     apply(store, DeletePlan(last, "root", first))
-    run(store.begin_flush(store.applied, store.context))
-    while (job := store.begin_compaction()) is not None:
+    run(store.jobs.begin_flush(store.applied, store.context))
+    while (job := store.jobs.begin_compaction()) is not None:
         run(job)
     store = opened(disk)
     assert not any(index.doubled for _, index in indexed_files(store))
@@ -111,7 +111,7 @@ def test_another_replica_copies_them():
 
 def test_they_describe_themselves_without_a_catalog():
     disk = disk_of()
-    files = list(opened(disk).data_files())
+    files = list(opened(disk).files.data_files())
     found = [describe_file(disk, directory_of(disk), file.directory_path).file for file in files]
     assert [file.digest for file in files] == [file.digest for file in found]
 

@@ -77,7 +77,7 @@ def test_the_ordered_fixture_has_bands():
     scene = Opened("format10-one-ordered-killed")
     scene.start_all()
     (member,) = scene.nodes[0].node.groups
-    ranges = {file.series for file in member.store.data_files() if file.is_tile}
+    ranges = {file.series for file in member.store.files.data_files() if file.is_tile}
     for device in ("root.tiled.wide", "root.tiled.plc"):
         assert len([series for series in ranges if series.first_device == device]) > 1
 

@@ -33,8 +33,8 @@ def disk():
 
 def points(store):
     found = {}
-    for schema in store.series("root"):
-        reader = store.open_series(schema.path)
+    for schema in store.schema.series("root"):
+        reader = store.reads.open_series(schema.path)
         found[schema.path] = [each.tolist() for each in reader.next_batch(10_000)]
         reader.close()
     return found
@@ -103,19 +103,19 @@ def test_a_move_that_format_1_began_installs_converted_files(disk):
     old = load_manifest(disk, directory_of(disk))
     content = MoveContent.decode(MoveContent(old.covered, old.databases, old.deletions, version=1).encode())
     target_disk = SimDisk(Random(1))
-    staging = opened(target_disk, "data/7").staging(4)
+    staging = opened(target_disk, "data/7").moves.staging(4)
     staging.begin(content)
     for file in content.files:
         target_disk.put(staging.path_of(file), disk.read(f"{directory_of(disk)}/{file.directory_path}"))
     # The second time, the entry is replayed after a crash.
     for _ in range(2):
         target = opened(target_disk)
-        target.prepare_move(4, content)
+        target.moves.prepare(4, content)
         target.install_move(EntryId(1, 2), 4, content)
         assert expected == points(target)
         assert staging.is_complete(content)
     target.end_move(EntryId(1, 3), 4)
-    job = target.begin_flush(EntryId(1, 3), b"")
+    job = target.jobs.begin_flush(EntryId(1, 3), b"")
     job.run()
     job.finish()
     assert expected == points(opened(target_disk))
@@ -162,6 +162,6 @@ def test_names_in_stored_form_are_no_sign_of_format_1():
 
 
 def test_converted_files_describe_themselves_when_their_catalog_is_lost(disk):
-    files = list(opened(disk).data_files())
+    files = list(opened(disk).files.data_files())
     found = [describe_file(disk, directory_of(disk), file.directory_path) for file in files]
     assert files and [file.digest for file in files] == [each.file.digest for each in found]

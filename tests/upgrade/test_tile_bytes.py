@@ -42,7 +42,7 @@ def marks_in_footers(bench):
 def test_only_files_of_format_10_have_a_range_and_a_mark():
     earlier, present = pumps(format=FORMAT_9), pumps()
     order(present)
-    assert {None} == marks_in_footers(earlier) == {file.series for file in earlier.store.data_files()}
+    assert {None} == marks_in_footers(earlier) == {file.series for file in earlier.store.files.data_files()}
     assert {False, True} == marks_in_footers(present)
 
 

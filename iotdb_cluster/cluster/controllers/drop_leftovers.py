@@ -35,7 +35,7 @@ def leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
     """
     if not supports(state.format, Feature.DATABASE_GENERATIONS):
         return []
-    old = [path for path in store.databases() if store.generation_of(path) == OLD_GENERATION]
+    old = [path for path in store.schema.databases() if store.schema.generation_of(path) == OLD_GENERATION]
     gone = [path for path in old if state.generation_of(path) != OLD_GENERATION]
     unrecorded = [path for path in gone if Dropped(path, OLD_GENERATION) not in state.generations.purges]
     return [Leftover(path, _old_databases_near(state, path)) for path in unrecorded]

@@ -50,7 +50,7 @@ CheckFetched = Callable[[Sequence[tuple[DataFile, str]]], None]
 
 @dataclass(frozen=True, slots=True)
 class StagedCopy:
-    """The arguments of `GroupStore.begin_install`."""
+    """The arguments of `StoreJobs.begin_install`."""
 
     manifest: Manifest
     staged: Mapping[str, str]
@@ -59,7 +59,7 @@ class StagedCopy:
 async def wait_for_job(context: Context, store: GroupStore) -> None:
     clock = context.clock
     deadline = Deadline.after(clock, JOB_WAIT_MS)
-    while store.is_busy and not deadline.has_passed(clock.now_ms()):
+    while store.jobs.is_busy and not deadline.has_passed(clock.now_ms()):
         await pause(Deadline.after(clock, JOB_POLL_MS))
 
 
@@ -110,7 +110,7 @@ class CopyAttempt:
         """
         with self._store.history.copying():
             await wait_for_job(self._context, self._store)
-            own = self._store.snapshot(with_series=False)
+            own = self._store.snapshots.take(with_series=False)
             in_staging: list[DataFile] = []
             try:
                 self._note(self._progress)
@@ -134,7 +134,7 @@ class CopyAttempt:
                 self._note(replace(self._progress, has_failed=True, lacks_room=isinstance(error, DiskNearlyFull)))
                 raise
             finally:
-                self._store.release(own)
+                self._store.snapshots.release(own)
                 if self._offer.has_checksums:
                     self._store.history.cache.save(self._spare_bytes())
 
@@ -344,7 +344,7 @@ class CopyAttempt:
         """The replaced files that are damaged, or have times which the source has lost or has only in invalid files."""
         kept = {file.directory_path for file in plan.manifest.files}
         losses = {database.path: database.losses for database in plan.manifest.databases}
-        damaged = self._store.damaged_paths
+        damaged = self._store.health.damaged_paths
         for database in (each for each in own.databases if each.path in losses):
             lacking: list[SpanLike] = [each for each in plan.unavailable if each.database == database.path]
             lacking += [span for loss in losses[database.path] if loss not in database.losses for span in loss.spans]

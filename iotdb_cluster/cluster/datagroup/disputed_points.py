@@ -62,7 +62,9 @@ def value_page(store: GroupStore, request: DisputeRequest) -> ValuePage:
 def _widths_from(store: GroupStore, database: str, least: str) -> Mapping[str, int]:
     """The number of series of each device from `least` on."""
     widths = Counter[str]()
-    for row in store.listed(database, Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)):
+    for row in store.schema.listed(
+        database, Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
+    ):
         if row.path >= least:
             widths[row.path] += len(row.run)
     return widths
@@ -98,7 +100,7 @@ class _Cursor:
         devices = tuple(self._devices[self._at : self._count])
         names = frozenset([request.measurement]) if request.device else None
         scan = DeviceScan(devices, names, request.first, request.last, RowChoice.WITH_VALUES, self._resume)
-        page = self._store.scanner(scan, lambda: None).page(SCAN_LIMITS)
+        page = self._store.reads.scanner(scan, lambda: None).page(SCAN_LIMITS)
         self._resume = page.resume
         self._at += len(page.counts) if page.resume is None else len(page.counts) - 1
         filled = np.flatnonzero(page.counts)

@@ -104,21 +104,21 @@ def _content_of(store: GroupStore, install: GroupStep) -> MoveContent | None:
     logged = MoveContent.decode(install.content)
     if install.names_files:
         return logged
-    sealed = store.staging(install.move).sealed()
+    sealed = store.moves.staging(install.move).sealed()
     return None if sealed is None else logged.with_files_of(sealed)
 
 
 def staged_content(store: GroupStore, install: GroupStep) -> MoveContent | None:
     """The content of an install, if all of its files are durable here. Only then may the log take the entry."""
     content = _content_of(store, install)
-    return content if content is not None and store.staging(install.move).is_complete(content) else None
+    return content if content is not None and store.moves.staging(install.move).is_complete(content) else None
 
 
 def installed_content(store: GroupStore, step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
     """The databases of an install in the slots that it has changed. Raise `Corruption` if their record is lost."""
     content, wanted = _content_of(store, step), set(changed)
     if content is None:
-        raise Corruption(store.staging(step.move).sealed_path, 0, "the file is missing or damaged")
+        raise Corruption(store.moves.staging(step.move).sealed_path, 0, "the file is missing or damaged")
     moved = [group for group in content.databases if not wanted.isdisjoint(slots.slot_map.slots_of(group.path))]
     return replace(content, databases=tuple(moved))
 

@@ -18,7 +18,7 @@ from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot, enco
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.slots.moves import Move, MoveRecord, MoveStep, Role
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, with_staged_names
-from iotdb_cluster.storage.timeseries.store_moves import MoveOffer
+from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, widened_in
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
@@ -60,7 +60,7 @@ class FileOffers:
     async def slots_snapshot(self, slots: Sequence[int], deadline: Deadline) -> dict[int, bytes]:
         """The series and files of each of these slots, for `pullSnapshot`."""
         await self._member.flushing.flush_up_to(await self._member.local_read_index(deadline), deadline)
-        snapshot = self._member.store.snapshot(self._member.slots.in_slots(slots))
+        snapshot = self._member.store.snapshots.take(self._member.slots.in_slots(slots))
         self._sender.offer(self._member, snapshot)
         return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self._member.context.me)}
 
@@ -81,7 +81,7 @@ class FileOffers:
 
     def _offer_staged(self, move: int, content: MoveContent | None, *, is_paged: bool) -> OfferedMove:
         store = self._member.store
-        staging = store.staging(move)
+        staging = store.moves.staging(move)
         if content is None or not staging.is_complete(content):
             raise Busy(f"the files of move {move} are not complete here")
         paths = tuple(staging.path_of(file) for file in content.files)
@@ -93,7 +93,7 @@ class FileOffers:
         )
         history = OfferedHistory(
             with_staged_names(move, content).as_manifest(),
-            lambda database: store.moved_checksums_of(move, database.path, widened),
+            lambda database: store.moves.checksums_of(move, database.path, widened),
             tells_keys=True,
         )
         return self._paged(self._sender.offer_paths(paths, history).number, history, widened)
@@ -113,7 +113,7 @@ class FileOffers:
         member = self._member
         number, slots = record.move.number, record.move.slots
         if record.move.role_of(member.group) is Role.TARGET:
-            return self._offer_staged(number, member.store.staging(number).content(), is_paged=is_paged)
+            return self._offer_staged(number, member.store.moves.staging(number).content(), is_paged=is_paged)
         states = [member.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
@@ -124,7 +124,7 @@ class FileOffers:
             return OfferedMove(MoveContent(member.applied).encode())
         if not fenced and (refusal := member.flushing.move_refusal()) is not None:
             raise refusal  # With the bulk, the fence would go up, and writers would wait for that job in vain.
-        member.store.check_split(member.slots.in_slots(slots))
+        member.store.jobs.check_split(member.slots.in_slots(slots))
         if fenced:
             await member.flushing.flush_up_to(member.moves.fence_index(number), deadline)
         elif member.store.memory_bytes >= MOVE_FLUSH_BYTES:
@@ -134,11 +134,11 @@ class FileOffers:
             raise Busy(f"the data group of header {member.group} is making another offer")
         try:
             parts = member.slots.in_slots(slots)
-            offer = member.store.offer_move(parts, is_final=fenced)
+            offer = member.store.snapshots.offer_move(parts, is_final=fenced)
         finally:
             self._offering.release()
         if is_paged:
-            return self._offer_pages(record.move, offer, member.store.widened_in(parts))
+            return self._offer_pages(record.move, offer, widened_in(member.store.schema.widened, parts))
         member.moves.offer(record.move, offer.snapshot, None)
         paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
         paths = tuple(paths_here[file.directory_path] for file in offer.content.files)

@@ -71,7 +71,7 @@ class FlushTiming:
         """The reason for a flush now, if any. Without `has_time`, the store's own wishes wait unless memory is full."""
         member, store = self._member, self._member.store
         self._check_at_index = member.applied.index + member.context.settings.log_memory_entries // CHECKS_PER_LIMIT
-        self._check_at_bytes = store.memory_bytes + store.memtable_limit_bytes // CHECKS_PER_LIMIT
+        self._check_at_bytes = store.memory_bytes + store.jobs.memtable_limit_bytes // CHECKS_PER_LIMIT
         worth_bytes = self._space.worthwhile_bytes(self.flushed_at_ms)
         has_room = worth_bytes is not None
         if self._phase is Phase.IN_STEP and has_room and self._has_filled_own_share():
@@ -82,12 +82,12 @@ class FlushTiming:
             return FlushReason.LONG_LOG
         if self._is_memory_old() and has_room:
             return FlushReason.OLD_POINTS
-        return FlushReason.STORE if store.wants_flush(has_time=has_time, worth_bytes=worth_bytes) else None
+        return FlushReason.STORE if store.jobs.wants_flush(has_time=has_time, worth_bytes=worth_bytes) else None
 
     def note_begin(self, reason: FlushReason) -> None:
         """Call this before the store begins the flush. Any reason but a replica's own memory is common to all."""
         store = self._member.store
-        is_own = reason is FlushReason.OWN_SHARE or store.memory_bytes > store.memtable_limit_bytes
+        is_own = reason is FlushReason.OWN_SHARE or store.memory_bytes > store.jobs.memtable_limit_bytes
         self._phase = Phase.STAGGERED if is_own else Phase.IN_STEP
         self.is_requested = False
         self._filling_since_ms = None
@@ -105,11 +105,11 @@ class FlushTiming:
     def is_memory_full(self) -> bool:
         """True if the points, or the entries that the log keeps for them, have reached their limit."""
         store = self._member.store
-        return store.memory_bytes > store.memtable_limit_bytes or self._is_log_too_long()
+        return store.memory_bytes > store.jobs.memtable_limit_bytes or self._is_log_too_long()
 
     def _has_filled_own_share(self) -> bool:
         member, store = self._member, self._member.store
-        filled = PHASES * store.memory_bytes // store.memtable_limit_bytes
+        filled = PHASES * store.memory_bytes // store.jobs.memtable_limit_bytes
         membership = member.raft.membership
         if not filled or membership is None:
             return False

@@ -78,14 +78,14 @@ class Flusher:
     @property
     def is_stuck(self) -> bool:
         """True if the last flush has failed, and memory has reached its limit. For any thread."""
-        return self._member.store.failed_jobs.flush is not None and self._is_memory_full
+        return self._member.store.health.failed_jobs.flush is not None and self._is_memory_full
 
     def move_refusal(self) -> JobFailed | None:
         """The error if a job fails that this replica must run as the source of a move. For any thread."""
         store = self._member.store
-        if store.failed_jobs.flush is not None:
+        if store.health.failed_jobs.flush is not None:
             return self._failure_of("flush")
-        return self._failure_of("compaction") if store.failed_jobs and store.needs_split else None
+        return self._failure_of("compaction") if store.health.failed_jobs and store.files.needs_split else None
 
     def _failure_of(self, job: str) -> JobFailed:
         """The cause may name series that the caller must not see."""
@@ -97,7 +97,7 @@ class Flusher:
 
     def after_turn(self) -> None:
         """Begin the next job, if one is due."""
-        if self._member.store.failed_jobs.by_input:
+        if self._member.store.health.failed_jobs.by_input:
             self._after_failure()
         if self.is_busy or self._flushes.may_skip_turn():
             return
@@ -115,7 +115,7 @@ class Flusher:
     def _after_failure(self) -> None:
         member = self._member
         self._is_memory_full = self._flushes.is_memory_full
-        if member.store.failed_jobs.advance(member.context.clock.now_ms()):
+        if member.store.health.failed_jobs.advance(member.context.clock.now_ms()):
             self._compactions.reopen(*Search)
 
     def _are_files_needed(self) -> bool:
@@ -125,23 +125,23 @@ class Flusher:
     def _update_store(self) -> None:
         """Tell the store the format and the planned moves, which decide how it writes its files."""
         member, store = self._member, self._member.store
-        if store.use_format(member.cluster_format):
+        if store.files.use_format(member.cluster_format):
             self._compactions.reopen(Search.ALL_WORK)
-        has_new_splits = store.use_splits(self._splits(member.group))
+        has_new_splits = store.files.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
-        if has_new_splits or (store.needs_split and member.room.copy_room_bytes() > self._checked_room):
+        if has_new_splits or (store.files.needs_split and member.room.copy_room_bytes() > self._checked_room):
             self._compactions.reopen(Search.URGENT_WORK)
 
     def _flush(self, reason: FlushReason) -> None:
         # Writers may wait for this flush, so it must not wait for that of another group.
         is_urgent = self._flushes.is_requested and self._is_fence_up()
         self._flushes.note_begin(reason)
-        job = self._member.store.begin_flush(self._member.applied, self._context_bytes())
+        job = self._member.store.jobs.begin_flush(self._member.applied, self._context_bytes())
         self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
 
     def _refuses_flush(self) -> bool:
         """True if a flush has failed lately, or does not fit on the disk. Those who wait for it get the error."""
-        failed = self._member.store.failed_jobs.flush
+        failed = self._member.store.health.failed_jobs.flush
         refusal = self._failure_of("flush") if failed is not None and failed.is_paused else self._space.flush_refusal()
         if refusal is None:
             return False
@@ -159,7 +159,7 @@ class Flusher:
 
     def _switch_to_tiles(self) -> bool:
         """True if a job has begun that puts the files of an ordered span into the catalog."""
-        job = self._member.store.begin_switch()
+        job = self._member.store.ordering.begin_switch()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
@@ -180,7 +180,7 @@ class Flusher:
         compaction skips a database that was dropped, or got files by an install, since the last flush.
         """
         member = self._member
-        if member.store.needs_split and member.moves.has_fence:
+        if member.store.files.needs_split and member.moves.has_fence:
             return True
         return not self._is_fence_up() and not member.moves.awaits_followers
 
@@ -192,9 +192,11 @@ class Flusher:
     def _split_for_fence(self) -> None:
         """A move that is fenced here waits for these files, so they cannot wait for its end."""
         member = self._member
-        if not (self._compactions.is_open(Search.URGENT_WORK) and member.store.has_splits and member.moves.has_fence):
+        if not (
+            self._compactions.is_open(Search.URGENT_WORK) and member.store.files.has_splits and member.moves.has_fence
+        ):
             return
-        job = member.store.begin_compaction(self._check_room(), member.room.has_no_spare_now, only_splits=True)
+        job = member.store.jobs.begin_compaction(self._check_room(), member.room.has_no_spare_now, only_splits=True)
         if job is None:
             self._compactions.note_nothing_found(Search.URGENT_WORK)
         else:
@@ -204,11 +206,13 @@ class Flusher:
         store, clock = self._member.store, self._member.context.clock
         begun_ms = clock.now_ms()
         if self._compactions.take_sweep(begun_ms):
-            store.begin_sweep()
+            store.jobs.begin_sweep()
         search = self._compactions.due_search(begun_ms, self._flushes.flushed_at_ms)
         if search is None:
             return
-        job = store.begin_compaction(self._check_room(), self._must_stop_compaction, may_fold=search is Search.ALL_WORK)
+        job = store.jobs.begin_compaction(
+            self._check_room(), self._must_stop_compaction, may_fold=search is Search.ALL_WORK
+        )
         if job is None:
             self._compactions.note_nothing_found(search)
             return

@@ -32,10 +32,10 @@ from iotdb_cluster.types.plans import (
 
 def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generations: Named) -> None:
     """Raise an error unless the databases that a plan concerns here have just the generations that it names."""
-    if isinstance(plan, SetStorageGroupPlan) or not (generations or store.has_generations):
+    if isinstance(plan, SetStorageGroupPlan) or not (generations or store.schema.has_generations):
         # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.
         return
-    if named(map(store.generation_of, _databases_of(plan, slots))) == generations:
+    if named(map(store.schema.generation_of, _databases_of(plan, slots))) == generations:
         return
     if isinstance(plan, DeleteStorageGroupPlan):
         # There is nothing to purge. As in a group that never had the database, it must not be sent again.

@@ -44,7 +44,7 @@ class DataGroups:
     def reading(self, group: GroupId) -> DataGroupMember | None:
         """Like `serving`, but None if a file here is damaged and other nodes have the data."""
         member = self.serving(group)
-        if member is None or member.raft.membership is None or member.store.damage is None:
+        if member is None or member.raft.membership is None or member.store.health.damage is None:
             return member
         return member if len(member.raft.membership.all_voters) == 1 else None
 
@@ -52,12 +52,12 @@ class DataGroups:
         """A data file of this node, `data/GROUP/...`, is damaged. Its group will be repaired."""
         member, name = self._owner_of(path)
         if member is not None:
-            member.store.note_damage(name, why)
+            member.store.health.note_damage(name, why)
 
     def data_file_at(self, path: str) -> DataFile | None:
         """The file at `data/GROUP/...` according to its manifest; None if that does not name it."""
         member, name = self._owner_of(path)
-        return None if member is None else member.store.data_file(name)
+        return None if member is None else member.store.files.data_file(name)
 
     def _owner_of(self, path: str) -> tuple[DataGroupMember | None, str]:
         """The member with the directory of a file, and the path inside that directory."""
@@ -88,4 +88,4 @@ class DataGroups:
         used = [(member.store, member.store.memory_bytes) for member in self]
         free_bytes = self._memtable_limit_bytes - sum([own_bytes for _, own_bytes in used])
         for store, own_bytes in used:
-            store.memtable_limit_bytes = max(self._memtable_limit_bytes // len(used), own_bytes + free_bytes)
+            store.jobs.memtable_limit_bytes = max(self._memtable_limit_bytes // len(used), own_bytes + free_bytes)

@@ -103,7 +103,7 @@ class DataGroupMember(RaftMember):
     ) -> None:
         super().__init__(context, GroupId(header.identifier), header, raft)
         self.store = store
-        self.slots = HeldSlots(bootstrap_slots, store.has_database, store.databases)
+        self.slots = HeldSlots(bootstrap_slots, store.schema.has_database, store.schema.databases)
         if store.context:
             self.slots.restore(store.context)
         if store.awaited is not None:
@@ -111,18 +111,18 @@ class DataGroupMember(RaftMember):
             raft.set_incomplete(True)
         self.applied = max(self.applied, store.covered)
         self._planner = Planner(
-            holds_database=store.has_database,
-            matches=store.has_match,
+            holds_database=store.schema.has_database,
+            matches=store.schema.has_match,
             database_of=hooks.database_of,
             auto_create=context.settings.enable_auto_create_schema,
-            known_series=store.known_series,
-            has_series=store.has_series,
+            known_series=store.schema.known_series,
+            has_series=store.schema.has_series,
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
             generation_of=hooks.generation_of,
             series_allowance=self._series_allowance,
             table_of=hooks.table_of,
-            kinds_below=store.kinds_below,
-            has_widened_series=store.has_widened_series,
+            kinds_below=store.schema.kinds_below,
+            has_widened_series=store.schema.has_widened_series,
         )
         self._hooks = hooks
         self.installs = LoggedInstalls(raft.log)
@@ -267,7 +267,7 @@ class DataGroupMember(RaftMember):
     def cluster_format(self) -> int:
         """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
         proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.slot_map.spread else 0
-        if self.store.has_generations:
+        if self.store.schema.has_generations:
             proven = Feature.DATABASE_GENERATIONS.first_format
         return max(self._hooks.cluster_format(), proven)
 
@@ -355,7 +355,7 @@ class DataGroupMember(RaftMember):
         self.apply_up_to(None)
         self.check_snapshot(offered)
         self._hooks.require_format(manifest.format)
-        job = self.store.begin_install(manifest, staged)
+        job = self.store.jobs.begin_install(manifest, staged)
         self.suspend()
         self.flushing.run(job, lambda: self._finish_install(job, manifest, installed))
 

@@ -201,6 +201,6 @@ def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Ent
                 step = read_step(entry.body)
                 slots, changed = slots.after(step.kind, step.move, step.slots)
                 if step.kind is MoveStep.INSTALL and changed:
-                    store.prepare_move(step.move, installed_content(store, step, slots, changed))
+                    store.moves.prepare(step.move, installed_content(store, step, slots, changed))
         except RequestError:
             continue  # it may never be committed; applying it reports the error

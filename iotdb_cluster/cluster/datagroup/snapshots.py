@@ -237,7 +237,7 @@ class SnapshotSender:
         With `is_paged`, the snapshot names no file, and the receiver asks for those that it lacks. Otherwise it is the
         mirrored list of all files, followed by the manifest, which has all that our nodes need.
         """
-        snapshot = member.store.snapshot()
+        snapshot = member.store.snapshots.take()
         covered = snapshot.covered
         if is_paged:
             offer, head = self._offer_pages(member, snapshot)
@@ -260,10 +260,12 @@ class SnapshotSender:
     def offer(self, member: Member, snapshot: StoreSnapshot, history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for the files of a snapshot, until they have not been read for a while."""
         if snapshot.manifest.awaited is not None:
-            member.store.release(snapshot)
+            member.store.snapshots.release(snapshot)
             raise FileDamaged("this replica is incomplete until its own copy has ended: ask another member")
         paths = [file.path for file in snapshot.files]
-        return self._offered.offer(paths, lambda: member.store.release(snapshot), history, self._number_for(history))
+        return self._offered.offer(
+            paths, lambda: member.store.snapshots.release(snapshot), history, self._number_for(history)
+        )
 
     def offer_paths(self, paths: Sequence[str], history: OfferedHistory | None = None) -> Offer:
         """Allow `readFile` for files that the store does not delete meanwhile."""
@@ -327,8 +329,8 @@ class SnapshotReceiver:
         self.forget(group)
 
         def discard() -> None:
-            for name in member.store.staged():
-                member.store.discard_staged(name)
+            for name in member.store.snapshots.staged():
+                member.store.snapshots.discard_staged(name)
             self._tidy.add(group)
             self._busy.discard(group)
 
@@ -368,8 +370,8 @@ class SnapshotReceiver:
     def _give_way(self, member: Member) -> None:
         """Two copies that lack room may each have staged files in the room that the other one needs."""
         if any(copy.lacks_room for header, copy in self.reports().items() if header != NodeId(member.group)):
-            for name in member.store.staged():
-                member.store.discard_staged(name)
+            for name in member.store.snapshots.staged():
+                member.store.snapshots.discard_staged(name)
 
     async def _copy_and_install(self, member: Member, offer: RemoteHistory) -> None:
         context, store = self._context, member.store

@@ -45,7 +45,7 @@ class SpacePolicy:
         has_rested = self._clock.now_ms() - flushed_at_ms >= LOW_DISK_FLUSH_MS
         if room.is_short or (has_rested and room.reclaim() is not None):
             return 0
-        return min(WORTH_FLUSH_BYTES, store.memtable_limit_bytes)
+        return min(WORTH_FLUSH_BYTES, store.jobs.memtable_limit_bytes)
 
     def begin_reclaim(self) -> Job | None:
         """If the disk is low, begin to write a file again without its deleted points."""
@@ -55,7 +55,7 @@ class SpacePolicy:
             return None
         # The size of the new file is only an estimate, and other groups and programs use the disk, too.
         least_free_bytes = room.free_bytes() // 8
-        job = self._member.store.begin_reclaim(reclaim, lambda: room.measure() - least_free_bytes)
+        job = self._member.store.jobs.begin_reclaim(reclaim, lambda: room.measure() - least_free_bytes)
         if job is None:
             self._reclaim_at_ms = now_ms + RECLAIM_CHECK_MS
         return job
@@ -71,7 +71,7 @@ class SpacePolicy:
         if space.has_new_deletions:
             missing_bytes = self._bytes_missing_for_flush()
             yield WaitingSpace(Wait.ROOM if missing_bytes else Wait.TURN, space.removable_bytes, missing_bytes)
-        yield from self._member.store.waiting_space(reclaim)
+        yield from self._member.store.jobs.waiting_space(reclaim)
 
     def _bytes_missing_for_flush(self) -> int:
         return max(0, self._member.store.space.flush_bytes + MIB - self._member.room.free_bytes())

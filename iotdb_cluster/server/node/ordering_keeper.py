@@ -87,7 +87,7 @@ class OrderingKeeper:
             has_worked = False
             self._begin_round_if_due()
             self._takes_earlier_releases = self._cluster.state.orders_earlier_history
-            databases = [(member, path) for member in list(self._groups) for path in member.store.databases()]
+            databases = [(member, path) for member in list(self._groups) for path in member.store.schema.databases()]
             self._context.background.note_pending(Work.ORDERING, sum(self._pending_files(*each) for each in databases))
             for member, database in databases:
                 while wait_ms := self._context.background.wait_ms(Work.ORDERING):
@@ -108,7 +108,7 @@ class OrderingKeeper:
         if now_ms >= self._round_at_ms:
             self._round_at_ms = now_ms + ROUND_MS
             self._settled_versions = self._latest_versions
-            self._latest_versions = {member: member.store.next_version for member in list(self._groups)}
+            self._latest_versions = {member: member.store.files.next_version for member in list(self._groups)}
 
     # ---- the choice
 
@@ -130,7 +130,7 @@ class OrderingKeeper:
         ttls_ms = {rule: ttl_ms for rule, ttl_ms in state.ttl_rules.items() if is_prefix(database, rule)}
         if inherited := rule_for(database + BELOW, state.ttl_rules):
             ttls_ms[database + BELOW] = state.ttl_rules[inherited]
-        expired = member.store.device_expiry_of(database).times
+        expired = member.store.reads.device_expiry_of(database).times
         return {
             TtlLimit(TTL_SHARE * ttl_ms * state.precision.per_ms, expired_for(rule, expired))
             for rule, ttl_ms in ttls_ms.items()
@@ -139,7 +139,7 @@ class OrderingKeeper:
     def _pending_files(self, member: DataGroupMember, database: str) -> int:
         """Spans that wait for room count, too."""
         with self._context.background.step(Work.ORDERING):
-            spans = member.store.due_spans(database, self._limits(member, database, minds_room=False))
+            spans = member.store.ordering.due_spans(database, self._limits(member, database, minds_room=False))
         return sum(len(due.unordered) for due in spans if self._takes_earlier_releases or not due.is_of_earlier_release)
 
     def _plan(self, member: DataGroupMember, database: str) -> OrderingPlan | None:
@@ -149,13 +149,13 @@ class OrderingKeeper:
         limits = self._limits(member, database, minds_room=True)
         # The store has noted the damage for its repair.
         with suppress(FileDamaged), self._context.background.step(Work.ORDERING):
-            return member.store.plan_ordering(database, limits, takes_earlier_releases=self._takes_earlier_releases)
+            return member.store.ordering.plan(database, limits, takes_earlier_releases=self._takes_earlier_releases)
         return None
 
     def _must_wait(self, member: DataGroupMember) -> bool:
         """Moves and copies count on the present files, and need the room."""
         is_copying = any(each.store.history.is_copying for each in list(self._groups))
-        is_moving = bool(self._cluster.state.moves.records) or member.store.has_splits
+        is_moving = bool(self._cluster.state.moves.records) or member.store.files.has_splits
         return self._end.done or member.is_closed or member.store.awaited is not None or is_copying or is_moving
 
     def _must_stop(self, member: DataGroupMember, next_bytes: int) -> bool:
@@ -170,19 +170,19 @@ class OrderingKeeper:
         store, inputs = member.store, plan.choice.files
 
         def must_stop(next_bytes: int) -> bool:
-            return self._must_stop(member, next_bytes) or store.is_disputed(inputs)
+            return self._must_stop(member, next_bytes) or store.ordering.is_disputed(inputs)
 
-        job = await self._in_turn(lambda: None if member.is_closed else store.begin_ordering(plan, must_stop))
+        job = await self._in_turn(lambda: None if member.is_closed else store.ordering.begin(plan, must_stop))
         if job is None:
             return False
         await self._write(job)
         # The replica switches to the new files as its next job.
-        while store.is_ordering:
+        while store.ordering.is_running:
             await self._pause(POLL_MS)
             if must_stop(0):
-                await self._in_turn(store.stop_ordering)
+                await self._in_turn(store.ordering.stop)
         await self._in_turn(member.flushing.look_for_work)
-        is_done = store.data_file(inputs[0].directory_path) is None
+        is_done = store.files.data_file(inputs[0].directory_path) is None
         first, last = span_of(inputs)
         event = "span_ordered" if is_done else "span_postponed"
         log.info(event, group=member.group, database=plan.choice.database, first=first, last=last, files=len(inputs))

@@ -54,6 +54,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.plans import (
@@ -98,8 +99,10 @@ class StoreState:
     take a view. Nothing is read, decoded or merged under the lock.
     """
 
-    def __init__(self, settings: StoreSettings | None = None) -> None:
+    def __init__(self, settings: StoreSettings | None = None, applied: EntryId = BEFORE_FIRST) -> None:
         self._settings = settings or StoreSettings()
+        self.applied = applied
+        """The last applied log entry, whatever its outcome."""
         self.lock = Lock()
         self.schema = SchemaTree()
         self.databases: dict[str, Database] = {}
@@ -135,6 +138,7 @@ class StoreState:
             self.deletions = DeletionList(manifest.deletions)
             self.next_deletion = manifest.next_deletion
             self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
+        self.applied = manifest.covered
 
     def freeze(self) -> Unflushed:
         """Set everything apart that a flush will write. New points go to new memory tables."""

@@ -1,161 +1,110 @@
-"""The files of a store: which ones count, which are damaged, and when replaced ones leave the disk."""
+"""The files of a store: which ones count, how new ones are laid out, and when replaced ones leave the disk."""
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import mixed_files
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
-from iotdb_cluster.storage.timeseries.jobs.snapshots import (
-    StoreSnapshot,
-    restricted,
-    snapshot_of,
-)
-from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, read_page, verify_root
-from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
-from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJobs
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.jobs.opening import missing_files, with_latest_indexes
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.parquet.reader import (
-    WAY_OUT,
     FileAccess,
-    verified_blocks,
 )
 from iotdb_cluster.storage.timeseries.pins import Pin, Retired
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES
 from iotdb_cluster.storage.timeseries.schema.file import (
     load_schema,
-    read_schema_file,
-    runs_in,
 )
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.storage.timeseries.store_history import StoreHistory
+from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
-from iotdb_cluster.storage.timeseries.store_reads import StoreReads
-from iotdb_cluster.storage.timeseries.store_space import StoreSpace
 from iotdb_cluster.types.buckets import BucketSplit
-from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 
 Submit = Callable[[Callable[[], None]], None]
 
 
-class StoreFiles(StoreReads):
-    """The part of `GroupStore` that holds the catalog.
+class StoreFiles:
+    """Holds the catalog. The other parts of the store read its fields, and never assign them.
 
     A file is removed only after a durable catalog has dropped it, and its last reader or snapshot has ended.
     """
 
     def __init__(
-        self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog, caches: NodeCaches
+        self,
+        place: StoreDirectory,
+        catalog: Catalog,
+        state: StoreState,
+        moves: StoreMoves,
+        caches: NodeCaches,
+        submit: Submit,
     ) -> None:
-        self._place = StoreDirectory(disk, directory, settings)
-        access = FileAccess(
-            OpenedFiles(disk, directory, caches.idle_files, self._place.health),
+        self.place = place
+        """Another object after each change of the format or the splits. A running job keeps the one that it got."""
+        self.access = FileAccess(
+            OpenedFiles(place.disk, place.directory, caches.idle_files, place.health),
             caches.columns.new_section(),
             caches.statistics.new_section(),
             caches.indexes.new_section(),
         )
-        super().__init__(access, caches.summaries.new_section(), settings)
+        self.catalog = catalog
+        self.widened = NONE_WIDENED
+        """The widened series according to the manifest."""
+        self._state = state
+        self._moves = moves
         self._submit = submit
-        self._catalog = catalog
-        self._files = {file.directory_path: file for file in catalog.files}
+        self._by_path = {file.directory_path: file for file in catalog.files}
         """The files of the catalog by their paths in the directory."""
         self._needs_split = False
-        self.space = StoreSpace(self._place, self._state, lambda: self._catalog)
-        self._moves = StoreMoves(self._place)
-        self.history = StoreHistory(self._place, self._state, self._unpin)
+        self._forgotten: deque[Sequence[Pin]] = deque()
+        """The files of readers that were garbage-collected without being closed."""
+
+    def load(self) -> None:
+        """Read the schema and the indexes of the latest files, and restore the state in memory from them."""
+        self.catalog = with_latest_indexes(self.catalog, self.access, self.place.settings.start_files)
+        self.note_missing()
+        self.place.health.unchecked.update(self._by_path)
+        self._state.restore(self.catalog, load_schema(self.place.disk, self.place.directory, self.manifest.schema))
+        self.widened = self._state.schema.widened
+
+    def note_missing(self) -> None:
+        """Count the files as damaged that the catalog names and the directory lacks."""
+        self.place.health.damaged.update(missing_files(self.place, self.catalog))
+
+    def drop(self) -> None:
+        """Close all files, and remove the whole directory."""
+        self.access.opened.close()
+        self.place.empty_directories.close()
+        self.place.disk.remove_directory(self.place.directory)
 
     @property
-    def _manifest(self) -> Manifest:
+    def manifest(self) -> Manifest:
         """The root of the catalog. It has no files."""
-        return self._catalog.root
+        return self.catalog.root
 
     @property
-    def covered(self) -> EntryId:
-        """The last log entry whose effects are in files. Only later entries are needed."""
-        return self._manifest.covered
+    def next_version(self) -> int:
+        """All files so far have lower versions. For any thread."""
+        return self.catalog.root.next_version
 
     @property
-    def awaited(self) -> EntryId | None:
-        """None unless the store is incomplete. Then it needs a snapshot that reaches this entry. For any thread."""
-        return self._catalog.root.awaited
+    def data_paths(self) -> Iterable[str]:
+        return self._by_path.keys()
 
-    @property
-    def context(self) -> bytes:
-        """The owner's bytes that were saved with `covered`."""
-        return self._manifest.context
+    def has_file(self, path: str) -> bool:
+        return path in self._by_path
 
     def data_file(self, path: str) -> DataFile | None:
         """The file that the manifest names at this path in the directory, if any. For any thread."""
-        return self._files.get(path)
+        return self._by_path.get(path)
 
     def data_files(self) -> Iterator[DataFile]:
         """All files that the manifest names now. For any thread."""
-        return self._catalog.files
-
-    # -- damage
-
-    @property
-    def damage(self) -> Corruption | None:
-        """The damage of a file that the store needs, if one was found since the start."""
-        found = self._place.health.damaged
-        return next((damage for path, damage in list(found.items()) if path in self._files), None)
-
-    @property
-    def damaged_paths(self) -> frozenset[str]:
-        """The `directory_path` of each file that the store needs, and in which damage was found since the start."""
-        return frozenset(path for path in list(self._place.health.damaged) if path in self._files)
-
-    def damage_of(self, path: str) -> Corruption | None:
-        return self._place.health.damaged.get(path)
-
-    @property
-    def failed_jobs(self) -> FailedJobs:
-        return self._place.health.failed_jobs
-
-    def note_damage(self, path: str, why: str) -> None:
-        """A file turned out to be damaged while another node read it."""
-        if path in self._files:
-            self._access.opened.note_damage(path, Corruption(f"{self._place.directory}/{path}", 0, why, WAY_OUT))
-
-    def check_file(self, path: str) -> Iterator[None]:
-        """Compare a file with its checksums, one block at each step, for any thread. See `damage` afterwards."""
-        file = self._files.get(path)
-        if file is None:
-            return
-        try:
-            yield from verified_blocks(self._place.disk, f"{self._place.directory}/{path}", file)
-        except Corruption as damage:
-            # A file that was merged with others meanwhile is missing.
-            if path in self._files:
-                self._access.opened.note_damage(path, damage)
-            self._place.health.invalid.discard(path)
-        else:
-            if path in self._place.health.damaged:
-                self._place.health.invalid.add(path)
-            self._access.opened.note_checked(path)
-
-    @property
-    def catalog(self) -> CatalogHealth:
-        return self._place.catalog
-
-    def catalog_checks(self) -> Iterator[Callable[[], object]]:
-        """Functions for any thread that raise `Corruption` if the catalog or the schema file is damaged."""
-        disk, directory = self._place.disk, self._place.directory
-        if self.covered != BEFORE_FIRST:
-            yield partial(verify_root, disk, directory)
-        for page in self._catalog.page_files.values():
-            yield partial(read_page, disk, directory, page, uncached=True)
-        if self._manifest.schema is not None:
-            yield partial(read_schema_file, disk, directory, self._manifest.schema, uncached=True)
-
-    def note_catalog_damage(self, damage: Corruption) -> None:
-        """Let the next flush write the catalog and the schema file anew, unless one has replaced the file since."""
-        if damage.path.removeprefix(f"{self._place.directory}/") in (MANIFEST_FILE, *self._catalog.other_paths):
-            self.catalog.note_damage(damage)
+        return self.catalog.files
 
     # -- the layout of new files
 
@@ -164,88 +113,64 @@ class StoreFiles(StoreReads):
 
         After a start, the meta log may not be applied yet. Sparse files must not become dense meanwhile.
         """
-        number = max(number, self._manifest.format)
-        if is_new := number != self._place.settings.format:
-            self._place = replace(self._place, settings=replace(self._place.settings, format=number))
+        number = max(number, self.manifest.format)
+        if is_new := number != self.place.settings.format:
+            self.place = replace(self.place, settings=replace(self.place.settings, format=number))
         return is_new
 
     def use_splits(self, splits: Mapping[str, BucketSplit]) -> bool:
         """Divide all files like this from now on. True if that is new."""
-        if is_new := splits != self._place.splits:
-            self._place = replace(self._place, splits=splits)
+        if is_new := splits != self.place.splits:
+            self.place = replace(self.place, splits=splits)
             self._look_for_mixed_files()
         return is_new
 
     @property
     def has_splits(self) -> bool:
-        return bool(self._place.splits)
+        return bool(self.place.splits)
 
     @property
     def needs_split(self) -> bool:
         """True if the manifest names a file that mixes buckets which go to different groups.
 
-        `check_split` makes moves wait then.
+        `StoreJobs.check_split` makes moves wait then.
         """
         return self._needs_split
 
     def _look_for_mixed_files(self) -> None:
-        file_sets, splits = self._catalog.file_sets, self._place.splits
+        file_sets, splits = self.catalog.file_sets, self.place.splits
         mixed = (file for path in splits for file in mixed_files(file_sets.get(path, NO_FILES), splits[path]))
         self._needs_split = next(mixed, None) is not None
 
-    # -- snapshots
-
-    def snapshot(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
-        """The state at `covered`, of all or some databases. Its files stay on disk until `release`.
-
-        Raise `FileDamaged` while the schema file is damaged.
-        """
-        with self._state.lock:
-            catalog = self._catalog
-            root = catalog.root if databases is None else restricted(catalog.root, set(databases))
-            root = root if with_series else replace(root, schema=None)
-            pins = tuple(catalog.file_sets[database.path] for database in root.databases)
-            self._state.pins.add([*pins, *root.paths])
-        manifest = replace(catalog, root=root).plain()
-        if manifest.schema is not None:
-            try:
-                schema = load_schema(self._place.disk, self._place.directory, manifest.schema)
-            except Corruption as damage:
-                self.note_catalog_damage(damage)
-                self._unpin([*pins, *root.paths])
-                raise FileDamaged(f"{damage.path} is damaged. The node writes it again; then retry") from damage
-            with_runs = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.databases)
-            self._unpin(root.paths)
-            manifest = replace(manifest, databases=with_runs, schema=None)
-        return snapshot_of(manifest, self._place.directory, self._access, pins)
-
-    def release(self, snapshot: StoreSnapshot) -> None:
-        self._unpin(snapshot.pins)
-
     # -- replaced files
 
-    def _adopt(self, catalog: Catalog) -> None:
-        """Replace the catalog by one whose list of files is durable. Remove files that only the old one names."""
-        old = self._catalog
+    def adopt(self, catalog: Catalog, widened: WidenedSeries | None = None) -> None:
+        """Replace the catalog by one whose list of files is durable. Remove files that only the old one names.
+
+        A catalog with another schema comes with its `widened` series.
+        """
+        old = self.catalog
         before = {file.directory_path: file for file in self._moves.take_covered(catalog.root)}
         after: dict[str, DataFile] = {}
         for path in old.file_sets.keys() | catalog.file_sets.keys():
             removed, added = catalog.file_sets.get(path, NO_FILES).changes_since(old.file_sets.get(path, NO_FILES))
             before |= {file.directory_path: file for file in removed}
             after |= {file.directory_path: file for file in added}
-        self._files.update(after)
+        self._by_path.update(after)
         # A deleted series gives new facts to all files of the history. They stay, so none of them is searched.
         unmatched = [file for path, file in before.items() if path not in after]
         gone = [file for file in unmatched if file not in catalog.file_sets.get(file.database, NO_FILES)]
         for file in gone:
-            self._files.pop(file.directory_path, None)
-        self.failed_jobs.forget(file.directory_path for file in gone)
+            self._by_path.pop(file.directory_path, None)
+        self.place.health.failed_jobs.forget(file.directory_path for file in gone)
         retired: list[Retired] = [*gone, *(old.other_paths - catalog.other_paths)]
         with self._state.lock:
-            self._catalog = catalog
+            self.catalog = catalog
             self._state.pins.retire(retired)
+        if widened is not None:
+            self.widened = widened
         self._look_for_mixed_files()
-        self._unpin(())
+        self.unpin(())
         remove = self._moves.remover(catalog.root, self._kept_paths)
         if remove is not None:
             self._submit(remove)
@@ -253,16 +178,20 @@ class StoreFiles(StoreReads):
     def _kept_paths(self) -> set[str]:
         with self._state.lock:
             held = self._state.pins.waiting_paths
-        return held | self._files.keys()
+        return held | self._by_path.keys()
 
-    def _remove_files(self, paths: list[str]) -> None:
+    def discard(self, paths: list[str]) -> None:
+        """Remove files in the background. No catalog may name them, and no reader may hold them."""
+        self._submit(partial(self._remove, paths))
+
+    def _remove(self, paths: list[str]) -> None:
         for path in paths:
-            self._access.opened.forget(path)
-            self._access.indexes.forget(path)
-            self._place.health.unchecked.discard(path)
-            self._place.empty_directories.remove_file(self._place.disk, self._place.directory, path)
+            self.access.opened.forget(path)
+            self.access.indexes.forget(path)
+            self.place.health.unchecked.discard(path)
+            self.place.empty_directories.remove_file(self.place.disk, self.place.directory, path)
 
-    def _unpin(self, pins: Sequence[Pin]) -> None:
+    def unpin(self, pins: Sequence[Pin]) -> None:
         """Release the files of a view or snapshot, and remove those that are no longer needed."""
         with self._state.lock:
             self._state.pins.release(pins)
@@ -270,4 +199,8 @@ class StoreFiles(StoreReads):
                 self._state.pins.release(self._forgotten.popleft())
             free = self._state.pins.take_free()
         if free:
-            self._submit(lambda: self._remove_files(free))
+            self.discard(free)
+
+    def unpin_later(self, pins: Sequence[Pin]) -> None:
+        """Let the next `unpin` release these files. This takes no lock, so a finalizer may call it."""
+        self._forgotten.append(pins)

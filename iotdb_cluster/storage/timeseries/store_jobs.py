@@ -8,13 +8,12 @@ from math import inf
 import structlog
 
 from iotdb_cluster.errors import Busy, JobFailed
-from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask
 from iotdb_cluster.storage.timeseries.jobs.install import InstallJob, InstallTask
 from iotdb_cluster.storage.timeseries.jobs.job import Job
-from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
@@ -24,21 +23,22 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import (
 from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, SurveyTask
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
-from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import MEMORY
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
     frozen_schema,
 )
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.storage.timeseries.state import Unflushed
+from iotdb_cluster.storage.timeseries.state import StoreState, Unflushed
 from iotdb_cluster.storage.timeseries.store_files import StoreFiles, Submit
-from iotdb_cluster.storage.timeseries.store_history import recent_deletions
-from iotdb_cluster.types.disk import Disk, WaitingSpace
+from iotdb_cluster.storage.timeseries.store_health import StoreHealth
+from iotdb_cluster.storage.timeseries.store_history import StoreHistory, recent_deletions
+from iotdb_cluster.storage.timeseries.store_moves import StoreMoves, own_files
+from iotdb_cluster.storage.timeseries.store_space import StoreSpace
+from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId
@@ -52,34 +52,51 @@ _SURVEY_ROOM_BYTES = 16 * MIB
 """With less room, a survey leaves its facts to the catalog of the next job."""
 
 
-class StoreJobs(StoreFiles):
-    """The part of `GroupStore` that runs flushes, compactions, surveys and installs, one at a time.
+class StoreJobs:
+    """Runs flushes, compactions, surveys and installs, one at a time.
 
     Only the runtime's thread begins and finishes a job. Until a job is finished, readers see the state before it.
     """
 
     def __init__(
-        self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog, caches: NodeCaches
+        self,
+        state: StoreState,
+        files: StoreFiles,
+        health: StoreHealth,
+        moves: StoreMoves,
+        space: StoreSpace,
+        history: StoreHistory,
+        submit: Submit,
     ) -> None:
-        super().__init__(disk, directory, settings, submit, catalog, caches)
-        self.memtable_limit_bytes = settings.memtable_limit_bytes
+        self._state = state
+        self._files = files
+        self._health = health
+        self._moves = moves
+        self._space = space
+        self._history = history
+        self._submit = submit
+        self.memtable_limit_bytes = files.place.settings.memtable_limit_bytes
         """May be changed at any time."""
-        self._widened = NONE_WIDENED
-        """The widened series according to the manifest."""
-        self._applied = catalog.root.covered
+        self.swept_version = 0
+        """The files from before the last `begin_sweep` have lower versions."""
         self._job: Job | None = None
         self._is_flush_requested = False
-        self._chooser = Chooser(settings, self._access.cached_index)
+        self._chooser = Chooser(files.place.settings, files.access.cached_index)
         self._compaction_room = inf
+        self._reserved_paths: frozenset[str] = frozenset()
 
     @property
     def is_busy(self) -> bool:
         return self._job is not None
 
-    def _end_job(self) -> None:
+    def begin_job(self, job: Job) -> None:
+        """Exclude other jobs until this one calls `end_job`. Call `check_idle` before the job is prepared."""
+        self._job = job
+
+    def end_job(self) -> None:
         self._job = None
 
-    def _check_idle(self) -> None:
+    def check_idle(self) -> None:
         if self._job is not None:
             raise Busy("a flush or compaction of this group is running")
 
@@ -88,14 +105,15 @@ class StoreJobs(StoreFiles):
         later = [d for d in self._state.deletions.all() if d.number >= manifest.next_deletion]
         self._state.deletions = DeletionList((*manifest.deletions, *later))
 
-    def _remember_checksums(
-        self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet
-    ) -> None:
+    def remember_checksums(self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet) -> None:
         """A proof has read these files, so copies and comparisons need not. For the thread of a job."""
-        if supports(self._place.settings.format, Feature.PERIOD_CHECKSUMS):
-            self.history.checksums_of(database, widened).remember_proved(written, files)
+        if supports(self._files.place.settings.format, Feature.PERIOD_CHECKSUMS):
+            self._history.checksums_of(database, widened).remember_proved(written, files)
 
     # -- flushes
+
+    def request_flush(self) -> None:
+        self._is_flush_requested = True
 
     def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
         """True if no job runs, and memory is full, a flush was requested, or it would free more than `worth_bytes`.
@@ -105,11 +123,13 @@ class StoreJobs(StoreFiles):
         state = self._state
         # Each delete ends a block in memory, and is compared with all blocks before it.
         full = state.active_bytes > self.memtable_limit_bytes or state.deletes >= _DELETES_IN_MEMORY
-        if not supports(self._place.settings.format, Feature.SPARSE_FILES):
+        if not supports(self._files.place.settings.format, Feature.SPARSE_FILES):
             # Without sparse files, a flush pays for each empty cell.
             empty_cells = sum([database.active.empty_cells for database in state.databases.values()])
             full |= 8 * empty_cells > self.memtable_limit_bytes
-        is_worth = worth_bytes is not None and (self.space.is_worth_flush(worth_bytes) or bool(self.catalog.damage))
+        is_worth = worth_bytes is not None and (
+            self._space.is_worth_flush(worth_bytes) or bool(self._health.catalog.damage)
+        )
         return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
 
     def begin_flush(self, covered: EntryId, context: bytes) -> FlushJob:
@@ -117,13 +137,15 @@ class StoreJobs(StoreFiles):
 
         `covered` is the last applied entry, and `context` is saved with it. Raise `Busy` if another job runs.
         """
-        self._check_idle()
-        assert covered.index >= self._applied.index, f"{covered} is before {self._applied}, which was applied"
+        self.check_idle()
+        assert covered.index >= self._state.applied.index, (
+            f"{covered} is before {self._state.applied}, which was applied"
+        )
         state = self._state
-        base = self._manifest
+        base = self._files.manifest
         unflushed = state.freeze()
         self._is_flush_requested = False
-        self._chooser.note_flush(base.next_version, self.space.file_bytes)
+        self._chooser.note_flush(base.next_version, self._space.file_bytes)
         owners = {path: state.databases[path] for path in sorted(state.databases)}
         databases = tuple(
             DatabaseToFlush(it.path, it.files, it.frozen, it.take_deleted_spans()) for it in owners.values()
@@ -132,8 +154,8 @@ class StoreJobs(StoreFiles):
         for owner in owners.values():
             owner.continues_epochs = True
         schema_changes: Iterable[Change] = unflushed.journal.changes
-        page_files = self._catalog.page_files
-        if repaired := self.catalog.damage:
+        page_files = self._files.catalog.page_files
+        if repaired := self._health.catalog.damage:
             page_files = {}
             base = replace(base, schema=None)
             schema_changes = frozen_schema(state.schema)
@@ -150,7 +172,7 @@ class StoreJobs(StoreFiles):
                 next_deletion=state.next_deletion,
                 next_created=state.schema.next_created,
                 ended_moves=self._moves.ended,
-                format=self._place.settings.format,
+                format=self._files.place.settings.format,
             ),
             page_files=page_files,
             databases=databases,
@@ -160,15 +182,15 @@ class StoreJobs(StoreFiles):
             widened=state.schema.widened,
         )
         job = FlushJob(
-            self._place,
+            self._files.place,
             task,
-            self._access,
+            self._files.access,
             on_finish=lambda: self._finish_flush(task, owners),
-            on_end=self._end_job,
+            on_end=self.end_job,
             on_failure=partial(self._undo_flush, task, owners, unflushed),
-            on_proved=partial(self._remember_checksums, task.widened),
+            on_proved=partial(self.remember_checksums, task.widened),
         )
-        self._job = job
+        self.begin_job(job)
         return job
 
     def _finish_flush(self, task: FlushTask, owners: Mapping[str, Database]) -> None:
@@ -180,10 +202,9 @@ class StoreJobs(StoreFiles):
                 owners[flushed.path].frozen = MemoryTable()
             state.frozen_bytes = 0
             self._keep_needed_deletions(task.catalog.root)
-        self._adopt(task.catalog)
-        self._widened = task.widened
-        self.catalog.note_rewritten(task.repaired)
-        self.failed_jobs.forget([MEMORY])
+        self._files.adopt(task.catalog, task.widened)
+        self._health.catalog.note_rewritten(task.repaired)
+        self._health.failed_jobs.forget([MEMORY])
         self._submit(task.forget_memory)
 
     def _undo_flush(
@@ -195,14 +216,19 @@ class StoreJobs(StoreFiles):
             owners[database.path].deleted_spans += database.deleted_spans
             owners[database.path].continues_epochs &= database.path in task.base.epochs
         self._is_flush_requested = True
-        self.failed_jobs.note([MEMORY], failure.message)
-        log.error("flush_failed", directory=self._place.directory, reason=failure.message)
+        self._health.failed_jobs.note([MEMORY], failure.message)
+        log.error("flush_failed", directory=self._files.place.directory, reason=failure.message)
 
     # -- compaction
 
     def begin_sweep(self) -> None:
-        """Let the next folds take all late and deleted points, however few they are."""
-        self._chooser.begin_sweep(self.space.file_bytes)
+        """Let the next folds and orderings take all late and deleted points, however few they are."""
+        self._chooser.begin_sweep(self._space.file_bytes)
+        self.swept_version = self._files.next_version
+
+    def reserve(self, files: Iterable[DataFile]) -> None:
+        """Let compaction leave these files alone, in place of those that were reserved before."""
+        self._reserved_paths = frozenset(file.directory_path for file in files)
 
     def begin_compaction(
         self,
@@ -220,13 +246,13 @@ class StoreJobs(StoreFiles):
         job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
         four times. Raise `Busy` if another job runs.
         """
-        self._check_idle()
+        self.check_idle()
         self._compaction_room = most_bytes
-        usable, splits = self._usable_databases(), self._place.splits
+        usable, splits = self._usable_databases(), self._files.place.splits
         if only_splits:
             choice = next_split(usable, splits, most_bytes)
         else:
-            choice = self._chooser.choose(usable, self._place.settings, most_bytes, splits, may_fold=may_fold)
+            choice = self._chooser.choose(usable, self._files.place.settings, most_bytes, splits, may_fold=may_fold)
         if isinstance(choice, Survey):
             return self._begin_survey(choice, has_room=most_bytes >= _SURVEY_ROOM_BYTES)
         return None if choice is None else self._begin_chosen(choice, lambda next_bytes: should_stop())
@@ -236,8 +262,8 @@ class StoreJobs(StoreFiles):
 
         The job stops without an effect before a write that is larger than `room_bytes`.
         """
-        self._check_idle()
-        choice = self.space.choose_reclaim(self._usable_databases(), reclaim)
+        self.check_idle()
+        choice = self._space.choose_reclaim(self._usable_databases(), reclaim)
         if choice is None:
             return None
         if isinstance(choice, Survey):
@@ -245,36 +271,44 @@ class StoreJobs(StoreFiles):
 
         def should_stop(next_bytes: int) -> bool:
             if is_stopped := next_bytes > room_bytes():
-                self.space.reclaimer.note_stopped(choice)
+                self._space.reclaimer.note_stopped(choice)
             return is_stopped
 
         return self._begin_chosen(choice, should_stop)
+
+    def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
+        """Raise like `own_files` while these buckets of databases share files with others. For any thread."""
+        if any(parts.values()):
+            own_files(self._files.catalog.files, parts, self._compaction_room)
 
     def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
         """The space that deleted points still take, and why. For any thread."""
         with self._state.lock:
             databases = list(self._state.databases.values())
-        return self.space.waiting(self._without_damage(databases), reclaim)
+        return self._space.waiting(self._without_damage(databases), reclaim)
 
     def _usable_databases(self) -> list[Usable]:
         """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
-        return self._without_damage([databases[path] for path in sorted(databases) if path not in unnamed])
+        undamaged = self._without_damage([databases[path] for path in sorted(databases) if path not in unnamed])
+        if not self._reserved_paths:
+            return undamaged
+        return [replace(usable, paused=usable.paused | self._reserved_paths) for usable in undamaged]
 
     def _without_damage(self, databases: Iterable[Database]) -> list[Usable]:
         """Only the files that are newer than all damaged ones of their database may be compacted."""
         least_versions: dict[str, float] = {}
-        for file in filter(None, map(self._files.get, list(self._place.health.damaged))):
+        for file in filter(None, map(self._files.data_file, list(self._files.place.health.damaged))):
             least_versions[file.database] = max(file.version + 1, least_versions.get(file.database, -inf))
-        paused = self.failed_jobs.paused
+        paused = self._health.failed_jobs.paused
         return [Usable(database, least_versions.get(database.path, -inf), paused) for database in databases]
 
     def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]
         before = owner.files
-        may_save = has_room and supports(self._place.settings.format, Feature.STORED_PARTITIONS)
-        task = SurveyTask(self._catalog, survey, before, may_save)
+        may_save = has_room and supports(self._files.place.settings.format, Feature.STORED_PARTITIONS)
+        task = SurveyTask(self._files.catalog, survey, before, may_save)
 
         def finish() -> None:
             self._chooser.note_surveyed(task.indexes)
@@ -282,36 +316,38 @@ class StoreJobs(StoreFiles):
             with self._state.lock:
                 owner.replace_files(before, task.files)
                 self._keep_needed_deletions(catalog.root)
-            self._adopt(catalog)
+            self._files.adopt(catalog)
 
-        job = SurveyJob(self._place, task, self._access.index_of, finish, self._end_job)
-        self._job = job
+        job = SurveyJob(self._files.place, task, self._files.access.index_of, finish, self.end_job)
+        self.begin_job(job)
         return job
 
     def _begin_chosen(self, choice: Choice, should_stop: Callable[[int], bool]) -> CompactionJob:
         state = self._state
         owner = state.databases[choice.database]
-        task = CompactionTask(self._catalog, owner.files, choice, self._widened)
+        task = CompactionTask(self._files.catalog, owner.files, choice, self._files.widened)
         stop_at_memory_bytes = (4 if choice.is_split else 2) * self.memtable_limit_bytes
         job = CompactionJob(
-            self._place,
+            self._files.place,
             task,
-            self._access,
-            on_finish=lambda: self._finish_compaction(task, owner),
-            on_end=self._end_job,
-            on_failure=partial(self._pause, choice),
-            on_proved=partial(self._remember_checksums, task.widened),
+            self._files.access,
+            on_finish=lambda: self.finish_compaction(task, owner),
+            on_end=self.end_job,
+            on_failure=partial(self.pause, choice),
+            on_proved=partial(self.remember_checksums, task.widened),
             should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
         )
-        self._job = job
+        self.begin_job(job)
         return job
 
-    def _pause(self, choice: Choice, failure: JobFailed) -> None:
+    def pause(self, choice: Choice, failure: JobFailed) -> None:
+        """Keep the next jobs away from the inputs of one that has failed."""
         inputs = [file.directory_path for file in choice.files]
-        self.failed_jobs.note(inputs, failure.message)
-        log.error("compaction_failed", directory=self._place.directory, files=inputs, reason=failure.message)
+        self._health.failed_jobs.note(inputs, failure.message)
+        log.error("compaction_failed", directory=self._files.place.directory, files=inputs, reason=failure.message)
 
-    def _finish_compaction(self, task: CompactionTask, owner: Database) -> None:
+    def finish_compaction(self, task: CompactionTask, owner: Database) -> None:
+        """Put the new files in the place of the inputs, unless the job has stopped without an effect."""
         if task.catalog is None:
             is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
@@ -320,20 +356,9 @@ class StoreJobs(StoreFiles):
         with self._state.lock:
             owner.replace_files(task.files, task.catalog.file_sets[owner.path])
             self._keep_needed_deletions(task.catalog.root)
-        self._adopt(task.catalog)
+        self._files.adopt(task.catalog)
 
     # -- installs
-
-    def stage_directory(self, name: str) -> str:
-        """The directory for the files of a received snapshot. They may arrive over several starts."""
-        return f"{self._place.directory}/{STAGED_DIRECTORY}/{name}"
-
-    def staged(self) -> list[str]:
-        """The names of all stage directories, including those from earlier starts."""
-        return self._place.disk.list_directory(f"{self._place.directory}/{STAGED_DIRECTORY}")
-
-    def discard_staged(self, name: str) -> None:
-        self._place.disk.remove_directory(self.stage_directory(name))
 
     def begin_install(self, received: Manifest, staged: Mapping[str, str]) -> InstallJob:
         """Begin to replace the whole store by a snapshot. `staged` maps the `directory_path` of files to their paths.
@@ -342,10 +367,10 @@ class StoreJobs(StoreFiles):
         does not change and nothing may be applied. A damaged or missing file raises `MalformedInput` from `run` and
         `finish`, and the store stays as it is.
         """
-        self._check_idle()
-        task = InstallTask(received, staged, self._catalog, self._state.next_deletion, self._moves.ended)
-        job = InstallJob(self._place, task, self._access, lambda: self._finish_install(task), self._end_job)
-        self._job = job
+        self.check_idle()
+        task = InstallTask(received, staged, self._files.catalog, self._state.next_deletion, self._moves.ended)
+        job = InstallJob(self._files.place, task, self._files.access, lambda: self._finish_install(task), self.end_job)
+        self.begin_job(job)
         return job
 
     def install(self, snapshot: StoreSnapshot | Manifest, staged: Mapping[str, str]) -> None:
@@ -359,9 +384,7 @@ class StoreJobs(StoreFiles):
     def _finish_install(self, task: InstallTask) -> None:
         assert task.catalog is not None and task.schema is not None
         self._state.restore(task.catalog, task.schema)
-        self._applied = task.catalog.root.covered
-        self._widened = task.schema.widened
-        self.failed_jobs.forget([MEMORY])
-        self._adopt(task.catalog)
+        self._health.failed_jobs.forget([MEMORY])
+        self._files.adopt(task.catalog, task.schema.widened)
         # The next flush removes the files of a move that ended during the install.
         self._is_flush_requested = bool(self._moves.ended)

@@ -145,6 +145,7 @@ class StoreMoves:
         return tuple(sorted(self._ended))
 
     def staging(self, move: int) -> MoveStaging:
+        """The staged files of a move, including those from earlier starts."""
         return MoveStaging(self._disk, self._directory, move, self._place.empty_directories.lock)
 
     def staged(self) -> list[int]:
@@ -152,13 +153,19 @@ class StoreMoves:
         return recorded_moves(self._disk, self._directory)
 
     def checksums_of(self, move: int, database: str, widened: WidenedSeries) -> PeriodChecksums:
-        """For staged files under their names here. Damage in them is no damage of the store."""
+        """For staged files under their names here. Damage in them is no damage of the store.
+
+        For any thread but the runtime's.
+        """
         cache = self._checksums.setdefault(move, ChecksumCache(self._disk, f"{self._directory}/{MOVES_DIRECTORY}"))
         place = StoreDirectory(self._disk, self._directory, self._place.settings)
         return PeriodChecksums(place, cache, database, widened)
 
     def prepare(self, move: int, content: MoveContent) -> None:
-        """Verify the files that are not prepared yet, so that the install reads none. The files must be complete."""
+        """Verify the files that are not prepared yet, so that the install reads none. The files must be complete.
+
+        Raise `MalformedInput` if a deletion affects other databases, and `Corruption` for a damaged file.
+        """
         check_narrow(content)
         for file in self.unprepared(move, self._current(move, content)):
             self.prepare_file(move, file)
@@ -168,7 +175,7 @@ class StoreMoves:
         return [file for file in content.files if (file.database, file.digest) not in known]
 
     def prepare_file(self, move: int, file: DataFile) -> None:
-        """Raise `Corruption` if a staged file is missing or damaged."""
+        """Prepare one file of the present format. Raise `Corruption` if it is missing or damaged."""
         staged = replace(file, name=staged_name(move, file), facts=None)
         verify_file(self._disk, f"{self._directory}/{staged.directory_path}", staged)
         index = check_footer(self._disk, self._directory, staged)

@@ -6,7 +6,6 @@ from enum import Enum, auto
 from functools import partial
 
 from iotdb_cluster.storage.timeseries.history.periods import deletions_of, periods_of
-from iotdb_cluster.storage.timeseries.jobs.choice import Usable
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, span_of
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob, OrderingTask, SwitchJob
@@ -15,7 +14,11 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database
+from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.storage.timeseries.store_files import StoreFiles
+from iotdb_cluster.storage.timeseries.store_history import StoreHistory
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
+from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.formats import Feature, supports
 
 
@@ -43,30 +46,28 @@ class _Ordering:
     stage: _Stage = _Stage.WRITING
 
 
-class StoreOrdering(StoreJobs):
-    """The part of `GroupStore` that makes tiles. Its methods are for the runtime's thread, unless they say otherwise.
+class StoreOrdering:
+    """Makes tiles. Its methods are for the runtime's thread, unless they say otherwise.
 
-    `plan_ordering` chooses the files, `begin_ordering` gives the job that writes the tiles, and `begin_switch` the one
+    `plan` chooses the files, `begin` gives the job that writes the tiles, and `begin_switch` the one
     that puts them into the catalog. Only that last one excludes other jobs.
     """
 
-    _ordering: _Ordering | None = None
-    _attempts = 0
-    _swept_version = 0
+    def __init__(
+        self, state: StoreState, files: StoreFiles, moves: StoreMoves, history: StoreHistory, jobs: StoreJobs
+    ) -> None:
+        self._state = state
+        self._files = files
+        self._moves = moves
+        self._history = history
+        self._jobs = jobs
+        self._ordering: _Ordering | None = None
+        self._attempts = 0
 
     @property
-    def is_ordering(self) -> bool:
-        """True from `begin_ordering` until the span is switched or given up. For any thread."""
+    def is_running(self) -> bool:
+        """True from `begin` until the span is switched or given up. For any thread."""
         return self._ordering is not None
-
-    @property
-    def next_version(self) -> int:
-        """All files so far have lower versions. For any thread."""
-        return self._manifest.next_version
-
-    def begin_sweep(self) -> None:
-        super().begin_sweep()
-        self._swept_version = self.next_version
 
     # -- the choice, for any thread but the runtime's
 
@@ -77,14 +78,12 @@ class StoreOrdering(StoreJobs):
             return []
         return [due for due in due_spans(owner.files, self._with_sweep(limits)) if not _is_expiring(due, owner)]
 
-    def plan_ordering(
-        self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool
-    ) -> OrderingPlan | None:
+    def plan(self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool) -> OrderingPlan | None:
         """Raise `FileDamaged` if an index cannot be read. The next plan leaves that span out."""
-        with self.history.pinned(database) as present:
+        with self._history.pinned(database) as present:
             if present is None:
                 return None
-            checksums = self.history.checksums_of(database, present.widened)
+            checksums = self._history.checksums_of(database, present.widened)
             deletions = deletions_of(database, present.all_deletions)
 
             def is_allowed(due: DueSpan) -> bool:
@@ -96,51 +95,55 @@ class StoreOrdering(StoreJobs):
                 periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
                 return takes_earlier_releases and all(checksums.known(period) is not None for period in periods)
 
-            choice = choose_ordering(present.files, self._with_sweep(limits), is_allowed, self._access.index_of)
+            choice = choose_ordering(present.files, self._with_sweep(limits), is_allowed, self._files.access.index_of)
             return None if choice is None else OrderingPlan(choice, present.owner, present.files)
 
     def is_disputed(self, files: Sequence[DataFile]) -> bool:
         """True if another replica differs at times of some files. Tiles would extend the dispute to their span."""
         first, last = span_of(files)
-        spans = self.history.disputes.by_database().get(files[0].database, ())
+        spans = self._history.disputes.by_database().get(files[0].database, ())
         return any(span.first <= last and first <= span.last for span in spans)
 
     def _with_sweep(self, limits: OrderingLimits) -> OrderingLimits:
-        by_flushes = self.next_version - self.next_version % SWEEP_EVERY_FLUSHES
-        return replace(limits, swept_version=max(self._swept_version, by_flushes))
+        by_flushes = self._files.next_version - self._files.next_version % SWEEP_EVERY_FLUSHES
+        return replace(limits, swept_version=max(self._jobs.swept_version, by_flushes))
 
     def _are_usable(self, files: Sequence[DataFile]) -> bool:
-        paused = self.failed_jobs.paused
-        damaged = self._place.health.damaged
+        paused = self._files.place.health.failed_jobs.paused
+        damaged = self._files.place.health.damaged
         return not any(file.directory_path in paused or file.directory_path in damaged for file in files)
 
     # -- writing
 
-    def begin_ordering(
+    def begin(
         self, plan: OrderingPlan, should_stop: Callable[[int], bool] = lambda next_bytes: False
     ) -> OrderingJob | None:
         """Begin to write the new files. None if the plan is outdated. See `CompactionJob` for `should_stop`."""
-        if self.is_ordering or not supports(self._place.settings.format, Feature.TILES) or not self._holds(plan):
+        if self.is_running or not supports(self._files.place.settings.format, Feature.TILES) or not self._holds(plan):
             return None
         self._attempts += 1
-        task = OrderingTask(self._catalog, plan.owner.files, plan.choice, self._widened, attempt=self._attempts)
+        task = OrderingTask(
+            self._files.catalog, plan.owner.files, plan.choice, self._files.widened, attempt=self._attempts
+        )
         # Other jobs may drop the inputs and the schema file meanwhile.
-        ordering = _Ordering(plan, task, [task.files, *self._manifest.paths])
+        ordering = _Ordering(plan, task, [task.files, *self._files.manifest.paths])
         with self._state.lock:
             self._state.pins.add(ordering.pins)
         self._ordering = ordering
+        # If compaction could take the inputs, one late point would make the span begin again.
+        self._jobs.reserve(plan.choice.files)
 
         def must_stop(next_bytes: int) -> bool:
             return ordering.stage is _Stage.STOPPING or not self._is_present(plan.owner) or should_stop(next_bytes)
 
         return OrderingJob(
-            self._place,
+            self._files.place,
             task,
-            self._access,
+            self._files.access,
             on_finish=lambda: None,
             on_end=partial(self._end_writing, ordering),
-            on_failure=partial(self._pause, plan.choice),
-            on_proved=partial(self._remember_checksums, task.widened),
+            on_failure=partial(self._jobs.pause, plan.choice),
+            on_proved=partial(self._jobs.remember_checksums, task.widened),
             should_stop=must_stop,
         )
 
@@ -150,30 +153,23 @@ class StoreOrdering(StoreJobs):
         else:
             ordering.stage = _Stage.READY
 
-    def stop_ordering(self) -> bool:
+    def stop(self) -> bool:
         """Give up the span that is being ordered. False while a job still writes, so that the directory must stay."""
         ordering = self._ordering
         if ordering is not None and ordering.stage is _Stage.WRITING:
             ordering.stage = _Stage.STOPPING
         elif ordering is not None and ordering.stage is _Stage.READY:
             self._give_up(ordering)
-        return not self.is_ordering
+        return not self.is_running
 
     def _give_up(self, ordering: _Ordering) -> None:
-        self._submit(partial(self._remove_files, [file.directory_path for file, _ in ordering.task.proved or ()]))
+        self._files.discard([file.directory_path for file, _ in ordering.task.proved or ()])
         self._end_ordering(ordering)
 
     def _end_ordering(self, ordering: _Ordering) -> None:
-        self._unpin(ordering.pins)
+        self._files.unpin(ordering.pins)
+        self._jobs.reserve(())
         self._ordering = None
-
-    def _usable_databases(self) -> list[Usable]:
-        """Compaction leaves the inputs alone. Otherwise one late point would make the span begin again."""
-        databases = super()._usable_databases()
-        if self._ordering is None:
-            return databases
-        inputs = {file.directory_path for file in self._ordering.plan.choice.files}
-        return [replace(usable, paused=usable.paused | inputs) for usable in databases]
 
     # -- the switch
 
@@ -182,21 +178,21 @@ class StoreOrdering(StoreJobs):
         ordering = self._ordering
         if ordering is None or ordering.stage is not _Stage.READY:
             return None
-        self._check_idle()
+        self._jobs.check_idle()
         if not self._holds(ordering.plan):
             self._give_up(ordering)
             return None
         ordering.stage = _Stage.SWITCHING
         owner = ordering.plan.owner
-        task = replace(ordering.task, base=self._catalog, files=owner.files)
+        task = replace(ordering.task, base=self._files.catalog, files=owner.files)
 
         def finish() -> None:
-            self._finish_compaction(task, owner)
+            self._jobs.finish_compaction(task, owner)
             self._end_ordering(ordering)
 
-        on_proved = partial(self._remember_checksums, task.widened)
-        job = SwitchJob(self._place, task, self._access, finish, self._end_job, on_proved)
-        self._job = job
+        on_proved = partial(self._jobs.remember_checksums, task.widened)
+        job = SwitchJob(self._files.place, task, self._files.access, finish, self._jobs.end_job, on_proved)
+        self._jobs.begin_job(job)
         return job
 
     def _holds(self, plan: OrderingPlan) -> bool:
@@ -206,7 +202,7 @@ class StoreOrdering(StoreJobs):
         file of these times may have come or gone. An input that a flush has dropped takes its deletion along.
         """
         database = plan.choice.database
-        if not self._is_present(plan.owner) or database in self._moves.unnamed_databases or self.has_splits:
+        if not self._is_present(plan.owner) or database in self._moves.unnamed_databases or self._files.has_splits:
             return False
         span = span_of(plan.choice.files)
         version = max(file.version for file in plan.choice.files)

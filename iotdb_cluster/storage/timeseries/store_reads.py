@@ -1,8 +1,7 @@
-"""The read methods of a store. Any thread may call them while one thread applies plans."""
+"""Answers questions about the points of a store."""
 
 import weakref
-from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import chain
@@ -10,7 +9,6 @@ from typing import TypeVar
 
 from iotdb_cluster.storage.columns.filters import check_filter
 from iotdb_cluster.storage.columns.values import Value
-from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
@@ -26,26 +24,16 @@ from iotdb_cluster.storage.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, open_reader
 from iotdb_cluster.storage.timeseries.read.series_segments import last_in
 from iotdb_cluster.storage.timeseries.read.timeline import Timeline
-from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
-from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
-from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.storage.timeseries.store_files import StoreFiles
+from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from iotdb_cluster.storage.timeseries.summaries.directory import SummaryDirectory
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.generations import Generation
-from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.lost_files import FileLoss
-from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.schema import DataType, Measurement, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
-
-_MATCHED_MAX = 64
-_MATCHED_SERIES_MAX = 10_000
-"""Clients repeat the same statements. Results with more series are not kept."""
 
 _LISTED_FILES_MAX = 256
 """`devices_between` only saves work, so it loads the indexes of about so many files at most."""
@@ -58,16 +46,14 @@ Found = TypeVar("Found")
 
 
 class StoreReads:
-    """The part of `GroupStore` that answers reads."""
+    """The points after the last applied entry. Any thread may read while one thread applies plans."""
 
-    def __init__(self, access: FileAccess, summary_cache: ReadCache, settings: StoreSettings) -> None:
-        self._access = access
-        self.summaries = SummaryDirectory(access.opened.disk, access.opened.directory, summary_cache)
-        self._state = StoreState(settings)
-        self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
-        """The last results of `series`, each with the version of the schema."""
-        self._forgotten: deque[Sequence[Pin]] = deque()
-        """The files of readers that were garbage-collected without being closed."""
+    def __init__(self, state: StoreState, files: StoreFiles, schema: StoreSchema, summaries: SummaryDirectory) -> None:
+        self._state = state
+        self._files = files
+        self._access = files.access
+        self._schema = schema
+        self._summaries = summaries
 
     def changes_of(self, database: str) -> ChangedRanges:
         found = self._state.databases.get(database)
@@ -111,108 +97,6 @@ class StoreReads:
         found = self._state.databases.get(database) or Database(database)
         return found.files.bytes_by_bucket, found.frozen.points + found.active.points
 
-    def databases(self) -> list[str]:
-        """The databases of this data group, sorted."""
-        with self._state.lock:
-            return sorted(self._state.databases)
-
-    def has_database(self, path: str) -> bool:
-        return path in self._state.databases
-
-    def generation_of(self, database: str) -> Generation | None:
-        """None if the database is not here."""
-        found = self._state.databases.get(database)
-        return None if found is None else found.generation
-
-    @property
-    def has_generations(self) -> bool:
-        """True if a database of format 5 is here, or was here since the start."""
-        return self._state.has_generations
-
-    def series(
-        self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False
-    ) -> list[TimeseriesSchema]:
-        """The series that match a path or pattern, sorted by path or by creation. See `matching` for `by_alias`."""
-        key = pattern, in_creation_order, by_alias
-        version = self._state.schema.version
-        known = self._matched.get(key)
-        if known is not None and known[0] is version:
-            return list(known[1])
-        found = self._state.matching(Pattern.parse(pattern), by_alias=by_alias)
-        if in_creation_order:
-            found.sort(key=lambda series: series.created)
-        else:
-            found.sort(key=lambda series: series.schema.path)
-        schemas = [series.schema for series in found]
-        if len(schemas) <= _MATCHED_SERIES_MAX and version is self._state.schema.version:
-            self._matched.put(key, (version, tuple(schemas)))
-        return schemas
-
-    def has_match(self, pattern: str) -> bool:
-        """True if `series` would find any."""
-        with self._state.lock:
-            return self._state.schema.has_match(Pattern.parse(pattern))
-
-    @property
-    def series_count(self) -> int:
-        return self._state.schema.series_count
-
-    @property
-    def series_bytes(self) -> int:
-        """The estimated memory of the series, without their points."""
-        return self._state.schema.size_bytes
-
-    def series_bytes_of(self, database: str) -> int:
-        """A part of `series_bytes`. Measurements that several databases share count for only one of them."""
-        branch = self._state.schema.branches.get(database)
-        return 0 if branch is None else max(0, branch.size_bytes)
-
-    def crowds(self) -> list[Crowd]:
-        """The paths that have most of `series_bytes`."""
-        with self._state.lock:
-            return crowds(self._state.schema)
-
-    def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
-        return listed(self._state.schema, self._state.lock, database, listing)
-
-    @property
-    def schema_version(self) -> int:
-        """A number that changes when a series is created, widened or deleted.
-
-        Replicas with the same series have the same.
-        """
-        with self._state.lock:
-            return self._state.schema.change_count
-
-    @property
-    def schema_identity(self) -> object:
-        """Another object after each change of a series, also of its properties."""
-        return self._state.schema.version
-
-    @property
-    def widened(self) -> WidenedSeries:
-        """Another object after each widening."""
-        with self._state.lock:
-            return self._state.schema.widened
-
-    def find(self, path: str) -> TimeseriesSchema | None:
-        with self._state.lock:
-            found = self._state.schema.find(path)
-        return None if found is None else found.schema
-
-    def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
-        return self._state.schema.kinds_of(devices)
-
-    def has_widened_series(self) -> bool:
-        return self._state.schema.has_widened_series
-
-    def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
-        with self._state.lock:
-            return self._state.schema.kinds_below(path)
-
-    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
-        return self._state.has_series(plan)
-
     def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:
         """Open a reader for the current state of a series. For an unknown series, the reader is empty.
 
@@ -228,7 +112,7 @@ class StoreReads:
                 check_filter(condition, view.data_type)
             reader = open_reader(view, self._access, condition)
         except BaseException:
-            self._unpin([view.files])
+            self._files.unpin([view.files])
             raise
         return self._pinned(reader, [view.files])
 
@@ -238,7 +122,7 @@ class StoreReads:
         `series` is the number of series that will be read.
         """
         views = self._state.database_views(devices, series)
-        return [self._pinned(DatabaseReader(view, self._access, self.summaries), [view.files]) for view in views]
+        return [self._pinned(DatabaseReader(view, self._access, self._summaries), [view.files]) for view in views]
 
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
         """At least the devices of a database that have points between two times, by the indexes of its sources.
@@ -259,7 +143,7 @@ class StoreReads:
         try:
             return _union(chain(in_files, in_memory), too_many)
         finally:
-            self._unpin([files])
+            self._files.unpin([files])
 
     def has_summaries(self, device: str, first: int, last: int) -> bool:
         """True if a range gains from summaries, and the database of a device has one for some of its times."""
@@ -267,7 +151,7 @@ class StoreReads:
             known = self._state.schema.devices.get(device)
             if known is None:
                 return False
-            timeline = Timeline(known.database, self._state.databases[known.database].files, self.summaries)
+            timeline = Timeline(known.database, self._state.databases[known.database].files, self._summaries)
         return timeline.gains_from_summaries(first, last) and bool(timeline.coverage().between(first, last))
 
     @contextmanager
@@ -282,19 +166,19 @@ class StoreReads:
         try:
             yield files, FileAccess(access.opened, *caches)
         finally:
-            self._unpin([files])
+            self._files.unpin([files])
 
     def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
         """For a scan whose devices lie in one database. `check` may stop it between two chunks."""
-        return DeviceScanner(scan, self.open_devices, self.known_series, check)
+        return DeviceScanner(scan, self.open_devices, self._schema.known_series, check)
 
     def _pinned(self, reader: Reader, pins: Sequence[Pin]) -> Reader:
         """The reader, which releases these files when it is closed."""
         # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
         # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
-        forgotten = weakref.finalize(reader, self._forgotten.append, pins)
+        forgotten = weakref.finalize(reader, self._files.unpin_later, pins)
         forgotten.atexit = False
-        reader.when_closed(lambda: self._unpin(pins) if forgotten.detach() else None)
+        reader.when_closed(lambda: self._files.unpin(pins) if forgotten.detach() else None)
         return reader
 
     def extent(self, path: str, first: int, last: int) -> Extent:
@@ -320,7 +204,7 @@ class StoreReads:
     def _view(self, path: str) -> SeriesView | None:
         """The caller must release the files of the view."""
         view = self._state.view(path)
-        return None if view is None else replace(view, summaries=self.summaries)
+        return None if view is None else replace(view, summaries=self._summaries)
 
     def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
         """Find something in the current state of a series. None if the series does not exist."""
@@ -330,11 +214,7 @@ class StoreReads:
         try:
             return find(view)
         finally:
-            self._unpin([view.files])
-
-    def _unpin(self, pins: Sequence[Pin]) -> None:
-        with self._state.lock:
-            self._state.pins.release(pins)
+            self._files.unpin([view.files])
 
 
 def _union(sources: Iterable[Sequence[str]], too_many: int) -> set[str] | None:

@@ -49,8 +49,8 @@ def order(server):
         job = None if member.flushing.is_busy else begin_ordering(member.store, "root.a")
         if job is not None:
             run(job)
-            run(member.store.begin_switch())
-        return all(file.is_tile for file in member.store.data_files() if file.min_time < (DAYS - 1) * DAY)
+            run(member.store.ordering.begin_switch())
+        return all(file.is_tile for file in member.store.files.data_files() if file.min_time < (DAYS - 1) * DAY)
 
     async def in_turn():
         return await member.context.runtime.run_in_turn(try_to_order)

@@ -41,7 +41,7 @@ class Stores:
     def write(self, node, points, data_type=DataType.INT64):
         bench = self.benches[node]
         paths = sorted({f"root.sg.{device}.{name}" for device, name, _ in points})
-        bench.write(*(create(path, data_type) for path in paths if not bench.store.find(path)))
+        bench.write(*(create(path, data_type) for path in paths if not bench.store.schema.find(path)))
         rows = [
             (f"root.sg.{device}", time, {(name, data_type): value}) for (device, name, time), value in points.items()
         ]

@@ -51,10 +51,10 @@ class Pair:
 
     @staticmethod
     def replica_at(node):
-        return next(member for member in node._process._node.groups if member.store.find(f"{DEVICE}.kwh"))
+        return next(member for member in node._process._node.groups if member.store.schema.find(f"{DEVICE}.kwh"))
 
     def values(self):
-        return [self.replica_at(node).store.value_at(f"{DEVICE}.kwh", 2) for node in self.nodes]
+        return [self.replica_at(node).store.reads.value_at(f"{DEVICE}.kwh", 2) for node in self.nodes]
 
     def resolve(self, *words, user=None):
         login = () if user is None else ("--user", user, "--password", "first-word")

@@ -12,7 +12,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.timeseries.store_reads import StoreReads
+from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import gateway, metrics
 from tests.apps.mqtt.messages import message
@@ -128,7 +128,7 @@ def test_a_subscriber_reports_the_new_series_and_goes_on_with_the_old_ones(small
 def test_a_subtree_is_deleted_without_a_list_and_makes_room(small, collector, server, monkeypatch, dialect, statement):
     fill(collector)
     with monkeypatch.context() as patch, Session([small.client_address], dialect=dialect) as session:
-        patch.delattr(StoreReads, "series")
+        patch.delattr(StoreSchema, "series")
         session.execute(statement)
     assert {} == problems(small)
     assert 204 == send(collector, *parts([0, 9_000], time=2)).status

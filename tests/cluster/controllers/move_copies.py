@@ -81,7 +81,7 @@ class MoveTarget:
             me=ME, disk=self.disk, peers=source, settings=SETTINGS, clock=MonotonicClock(), may_expiry_wait=False
         )
         state = SimpleNamespace(format=self.format, members_of=lambda header: [source.node])
-        state.generation_of = source.store.generation_of
+        state.generation_of = source.store.schema.generation_of
         chooser = SourceChooser(context, SimpleNamespace(state=state), {SOURCE: source}, source.offered, 1_000)
         offer = await (chooser.for_rest if fenced else chooser.for_bulk)(RECORD, CopyProgress())
         member = SimpleNamespace(
@@ -91,10 +91,10 @@ class MoveTarget:
         fetch = await copier.planned(Fetch(member, MOVE, offer, self.progress, Pace.AT_ONCE if fenced else Pace.BULK))
         await copier.fetch(fetch)
         if fenced:
-            self.store.staging(MOVE).seal(fetch.source.content)
+            self.store.moves.staging(MOVE).seal(fetch.source.content)
 
     def install(self):
         """Apply the install as a replay does: after a restart, and from the sealed files."""
         self.restart()
-        self.store.install_move(EntryId(1, 1), MOVE, self.store.staging(MOVE).sealed())
+        self.store.install_move(EntryId(1, 1), MOVE, self.store.moves.staging(MOVE).sealed())
         return self.store

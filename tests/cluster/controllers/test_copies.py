@@ -124,12 +124,14 @@ class World:
             slots=SimpleNamespace(states=GroupSlots()),
             room=SimpleNamespace(copy_room_bytes=lambda: self.spare_bytes),
             store=SimpleNamespace(
-                staging=lambda move: MoveStaging(disk, "data/1", move),
-                staged_moves=lambda: recorded_moves(disk, "data/1"),
-                prepare_move=lambda move, content: None,
-                prepare_moved_file=lambda move, file: None,
-                unprepared_files=lambda move, content: [],
-                databases=list,
+                moves=SimpleNamespace(
+                    staging=lambda move: MoveStaging(disk, "data/1", move),
+                    staged=lambda: recorded_moves(disk, "data/1"),
+                    prepare=lambda move, content: None,
+                    prepare_file=lambda move, file: None,
+                    unprepared=lambda move, content: [],
+                ),
+                schema=SimpleNamespace(databases=list),
             ),
         )
         self.copies = CopyController(self.context, self, self, None, MoveSettings(mb_per_second=UNLIMITED_MB))
@@ -310,7 +312,7 @@ def test_the_files_of_an_install_are_pulled_though_the_meta_log_does_not_know_th
     step = wanted_install(world, 1)
     assert [("offer", 1, 3), ("read", 1, 0), ("read", 1, 1)] == world.look()
     assert [digest_of(step) if cluster_format == FORMAT_5 else None] == world.source.digests
-    assert world.target.store.staging(1).is_complete(MoveContent.decode(step.content))
+    assert world.target.store.moves.staging(1).is_complete(MoveContent.decode(step.content))
 
 
 def test_other_files_than_those_of_the_install_are_not_pulled_and_are_not_asked_for_again(world):
@@ -410,7 +412,9 @@ class OwnSource:
     def __init__(self, world):
         only_move(world, pieces=1)
         world.format, world.members_of_source, world.own_source = FORMAT_9, [7, 1], self
-        self.store, self.offers, self.refusal = SimpleNamespace(databases=list), self, None
+        self.store = SimpleNamespace(schema=SimpleNamespace(databases=list))
+        self.offers = self
+        self.refusal = None
         remote = world.source.files[1]
         world.source.offer(1, pieces=2, digest=9)
         self.content, data = world.source.files[1]
@@ -429,7 +433,7 @@ def test_a_member_of_both_groups_links_its_own_files_and_needs_no_room(world, tm
     assert [] == world.look()
     world.book = world.book.report_copied(1)
     assert [] == world.look()
-    staging = world.target.store.staging(1)
+    staging = world.target.store.moves.staging(1)
     assert (tmp_path / "data/7/own").samefile(tmp_path / staging.path_of(own.content.files[0]))
     assert own.content == staging.sealed()
     install = world.copies.install_of(1)
@@ -442,7 +446,7 @@ def test_before_format_9_all_members_take_the_same_source_and_the_install_names_
     world.book = world.book.report_copied(1)
     assert ("read", 1, 0) in world.look()
     assert world.source.files[1][0] == MoveContent.decode(world.copies.install_of(1).content)
-    assert world.target.store.staging(1).sealed() is None
+    assert world.target.store.moves.staging(1).sealed() is None
 
 
 def test_a_member_waits_for_its_own_replica_while_that_is_busy_but_not_while_it_is_full(world):
@@ -462,10 +466,10 @@ def test_a_late_member_takes_the_last_files_from_its_own_replica_while_that_has_
     step = GroupStep(MoveStep.INSTALL, 1, (1,), 9, own.content.without_files().encode(), names_files=False)
     world.copies.want_install(TARGET, step)
     assert [] == world.look()
-    assert own.content == world.target.store.staging(1).sealed()
+    assert own.content == world.target.store.moves.staging(1).sealed()
 
-    world.target.store.staging(1).remove(frozenset())
+    world.target.store.moves.staging(1).remove(frozenset())
     world.book = MoveBook()
     world.copies.want_install(TARGET, step)
     assert [("offer", 1, 3), ("read", 1, 0)] == world.look()
-    assert world.source.files[1][0] == world.target.store.staging(1).sealed()
+    assert world.source.files[1][0] == world.target.store.moves.staging(1).sealed()

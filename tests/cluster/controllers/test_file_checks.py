@@ -41,7 +41,10 @@ class Node:
 
         times = [time for owner, time in reversed(self.files) if owner == group]
         files = [SimpleNamespace(database="root.a", min_time=time, directory_path=time) for time in times]
-        store = SimpleNamespace(data_files=lambda: files, check_file=check_file, data_file=lambda path: None)
+        store = SimpleNamespace(
+            files=SimpleNamespace(data_files=lambda: files, data_file=lambda path: None),
+            health=SimpleNamespace(check_file=check_file),
+        )
         return SimpleNamespace(group=group, store=store)
 
     def start_and_read(self, most_files=None):

@@ -29,7 +29,7 @@ class Replica:
         self.now_ms = 0
         self.member = Mock(group=TARGET, applied=EntryId(1, applied), read_index=AsyncMock(return_value=COMMIT_INDEX))
         self.member.lacks_room_for_copy = False
-        self.member.store.staged_moves.return_value = [1]
+        self.member.store.moves.staged.return_value = [1]
         clock = SimpleNamespace(now_ms=lambda: self.now_ms)
         runtime = SimpleNamespace(call_soon=lambda work: work(), run_in_turn=AsyncMock(side_effect=lambda work: work()))
         self.leftovers = MoveLeftovers(SimpleNamespace(clock=clock, runtime=runtime), [self.member])
@@ -72,12 +72,12 @@ def test_the_log_takes_no_install_while_its_files_are_given_up():
     member.installs.has_move.return_value = False
     member.raft.commit_index = 0
     member.raft.log.contains.return_value = False
-    member.store.snapshot.return_value.manifest.files = ()
+    member.store.snapshots.take.return_value.manifest.files = ()
     member.moves = GroupMoveState(member, member.slots, Mock(), Mock(), Mock(), Mock())
     install = step_payload(GroupStep(MoveStep.INSTALL, 1, (1,), 5, MoveContent(EntryId(1, 5)).encode()))
     request = Mock(entries=[Entry(1, 1, install.kind, install.body)])
     refusals = []
-    member.store.staging(1).remove.side_effect = lambda kept: refusals.append(member.moves.lacks_files(request))
+    member.store.moves.staging(1).remove.side_effect = lambda kept: refusals.append(member.moves.lacks_files(request))
 
     replica.deletions_after(FORGOTTEN)
 
@@ -87,16 +87,16 @@ def test_the_log_takes_no_install_while_its_files_are_given_up():
 
 def test_only_the_files_of_the_ended_move_are_deleted():
     replica = Replica(COMMIT_INDEX)
-    replica.member.store.staged_moves.return_value = [1, 2]
+    replica.member.store.moves.staged.return_value = [1, 2]
     replica.deletions_after(FORGOTTEN.plan(SOURCE, TARGET, [2]))
     replica.member.end_move.assert_called_once_with(1)
 
 
 def test_files_that_were_pulled_after_the_start_are_deleted_too():
     replica = Replica(COMMIT_INDEX)
-    replica.member.store.staged_moves.return_value = []
+    replica.member.store.moves.staged.return_value = []
     assert 0 == replica.deletions_after(MoveBook())
-    replica.member.store.staged_moves.return_value = [1]
+    replica.member.store.moves.staged.return_value = [1]
     replica.leftovers.note_pull(replica.member, 1)
     assert 1 == replica.deletions_after(FORGOTTEN)
 
@@ -105,12 +105,12 @@ def test_a_replica_without_room_gives_up_no_file_that_its_store_uses():
     replica = Replica(COMMIT_INDEX - 1)
     replica.member.lacks_room_for_copy = True
     store = replica.member.store
-    store.snapshot.return_value.manifest.files = [Mock(directory_path="root.a/installed.parquet")]
+    store.snapshots.take.return_value.manifest.files = [Mock(directory_path="root.a/installed.parquet")]
     replica.deletions_after(DISCARDED)
     replica.deletions_after(DISCARDED)
-    store.staging.assert_called_once_with(1)
-    store.staging.return_value.remove.assert_called_once_with(frozenset({"root.a/installed.parquet"}))
-    store.release.assert_called_once_with(store.snapshot.return_value)
+    store.moves.staging.assert_called_once_with(1)
+    store.moves.staging.return_value.remove.assert_called_once_with(frozenset({"root.a/installed.parquet"}))
+    store.snapshots.release.assert_called_once_with(store.snapshots.take.return_value)
 
 
 def test_a_replica_without_room_keeps_the_files_of_an_install_until_it_has_caught_up():
@@ -120,4 +120,4 @@ def test_a_replica_without_room_keeps_the_files_of_an_install_until_it_has_caugh
     assert 0 == replica.deletions_after(DISCARDED)
     replica.member.applied = EntryId(1, COMMIT_INDEX)
     assert 1 == replica.deletions_after(DISCARDED)
-    replica.member.store.staging.assert_not_called()
+    replica.member.store.moves.staging.assert_not_called()

@@ -241,9 +241,9 @@ def test_only_the_visible_rows_of_the_moved_buckets_count():
     target.copy(MoveSourceNode(first, buckets=buckets))
     assert 0 == target.copy(MoveSourceNode(second, buckets=buckets), fenced=True)
     store = target.install()
-    assert [f"{DEVICES[0]}.s"] == [series.path for series in store.series("root")]
+    assert [f"{DEVICES[0]}.s"] == [series.path for series in store.schema.series("root")]
     assert read_all(second.store, f"{DEVICES[0]}.s") == read_all(store, f"{DEVICES[0]}.s")
-    deletions = store.staging(MOVE).sealed().deletions
+    deletions = store.moves.staging(MOVE).sealed().deletions
     assert {frozenset([bucket_of(DEVICES[1])])} == {deletion.buckets for deletion in deletions}
 
 
@@ -267,7 +267,7 @@ def test_a_bulk_from_before_format_9_is_kept(read):
 
 def staged_path(move, number):
     file = next(file for file in files_of(move.first) if file.min_time // 100 == number)
-    return move.target.store.staging(MOVE).path_of(file)
+    return move.target.store.moves.staging(MOVE).path_of(file)
 
 
 @pytest.fixture
@@ -330,6 +330,6 @@ def test_a_move_takes_the_files_of_an_earlier_node_but_none_of_its_deletions():
         move.target.disk.write_durably(path.replace(DIRECTORY, "left-5/data/9"), data)
     source = MoveSourceNode(move.first, buckets=frozenset(map(bucket_of, DEVICES)))
     fetched_bytes = move.target.copy(source, fenced=True)
-    assert () == move.target.store.staging(MOVE).sealed().deletions
+    assert () == move.target.store.moves.staging(MOVE).sealed().deletions
     assert size_of(move.first, 0, 1) == fetched_bytes
     assert content_hash(move.first.store) == content_hash(move.target.install())

@@ -55,7 +55,7 @@ class Voter(Member):
     def withheld(self):
         """The times for which the replica would be no source after a start."""
         store = self.bench.opened()
-        return [(each.first, each.last) for each in store.history.unknown_ranges(store.snapshot().manifest)]
+        return [(each.first, each.last) for each in store.history.unknown_ranges(store.snapshots.take().manifest)]
 
     @property
     def disputes(self):

@@ -33,7 +33,7 @@ class Follower:
         leader = Bench(MemoryDisk(), StoreSettings())
         leader.device("root.sg.d", s=DataType.INT64)
         leader.write(InsertPlan(1, "root.sg.d", ("s",), ("1",)))
-        flush = leader.store.begin_flush(EntryId(1, 5), Membership(frozenset({NodeId(1), NodeId(2)})).encode())
+        flush = leader.store.jobs.begin_flush(EntryId(1, 5), Membership(frozenset({NodeId(1), NodeId(2)})).encode())
         flush.run()
         flush.finish()
         self.source = Source(leader.store, leader.disk)
@@ -126,7 +126,8 @@ def test_a_refused_snapshot_is_sent_again_after_a_pause_that_grows() -> None:
     )
     offered: Any = SimpleNamespace(offer=lambda paths, release, *_: None, withdraw=lambda offer: None)
     covered = EntryId(1, 5)
-    store = SimpleNamespace(covered=covered, snapshot=lambda: StoreSnapshot(Manifest(covered=covered), ()))
+    snapshots = SimpleNamespace(take=lambda: StoreSnapshot(Manifest(covered=covered), ()))
+    store = SimpleNamespace(covered=covered, snapshots=snapshots)
     member: Any = SimpleNamespace(
         store=store, group=GroupId(2), cluster_format=FORMAT_8, transfer_watch=lambda to, is_snapshot: None
     )

@@ -42,7 +42,7 @@ class Replica:
 
     def open(self):
         self.store = GroupStore.open(self.disk, "data/1", StoreSettings(), lambda work: work())
-        self.slots = HeldSlots(range(SLOT_COUNT), self.store.has_database, self.store.databases)
+        self.slots = HeldSlots(range(SLOT_COUNT), self.store.schema.has_database, self.store.schema.databases)
 
     def apply(self, plan, *generations):
         body = of_generations(named(generations), encode_plan(plan))
@@ -57,7 +57,7 @@ class Replica:
         return self
 
     def flush(self):
-        job = self.store.begin_flush(self.store.applied, b"")
+        job = self.store.jobs.begin_flush(self.store.applied, b"")
         job.run()
         job.finish()
         return self
@@ -105,14 +105,14 @@ def test_a_block_for_several_databases_needs_all_their_generations(others):
 @pytest.mark.parametrize(("own", "coming"), [(0, 7), (7, 0)])
 def test_of_two_generations_that_meet_in_an_install_the_newer_one_stays(here, moved, own, coming):
     source, target = Replica().fill(moved, coming).flush(), Replica().fill(here, own).flush()
-    content, staging = source.store.offer_move({moved: None}).content, target.store.staging(1)
+    content, staging = source.store.snapshots.offer_move({moved: None}).content, target.store.moves.staging(1)
     staging.begin(content)
     for file in content.files:
         target.disk.write_durably(staging.path_of(file), source.disk.read(f"data/1/{file.directory_path}"))
     target.store.install_move(EntryId(1, 9), 1, content, spread=[moved])
     target.flush().open()
     newer = here if own else moved
-    assert [(newer, 7)] == [(path, target.store.generation_of(path)) for path in target.store.databases()]
+    assert [(newer, 7)] == [(path, target.store.schema.generation_of(path)) for path in target.store.schema.databases()]
     assert [(7, 1)] == read_all(target.store, f"{newer}.d.s")
 
 

@@ -17,7 +17,7 @@ from tests.storage.timeseries.replicas import GROUP
 def test_a_snapshot_before_the_awaited_entry_is_refused():
     follower = Follower()
     store = follower.member.store
-    store.install(replace(store.snapshot().manifest, awaited=EntryId(1, 6)), {})
+    store.jobs.install(replace(store.snapshots.take().manifest, awaited=EntryId(1, 6)), {})
     with pytest.raises(Busy, match="a part of entry 6"):
         follower.receive()
 
@@ -43,7 +43,7 @@ def test_a_step_never_costs_the_entries_that_its_manifest_lacks(monkeypatch):
     offered = EntryId(member.raft.term, 1_000)
 
     def planned_step():
-        return replace(member.store.snapshot().manifest, awaited=offered)
+        return replace(member.store.snapshots.take().manifest, awaited=offered)
 
     def is_installed(step):
         installed = Pending()

@@ -31,13 +31,11 @@ class Replica:
             clock=SimpleNamespace(now_ms=lambda: self.now_ms),
             me=SimpleNamespace(identifier=me),
         )
-        self.store = SimpleNamespace(
-            memory_bytes=0,
+        jobs = SimpleNamespace(
             memtable_limit_bytes=LIMIT,
-            applied_points=0,
-            covered=EntryId(1, 0),
             wants_flush=lambda has_time, worth_bytes: (has_time and self.has_wish) or self.store.memory_bytes > LIMIT,
         )
+        self.store = SimpleNamespace(memory_bytes=0, applied_points=0, covered=EntryId(1, 0), jobs=jobs)
         log = SimpleNamespace(bytes_behind=lambda index: self.log_bytes)
         self.raft = SimpleNamespace(membership=Membership(frozenset({1, 2, 3})), log=log)
         self.timing = FlushTiming(self, SimpleNamespace(worthwhile_bytes=lambda flushed_at_ms: self.worth_bytes))

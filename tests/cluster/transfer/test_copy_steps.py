@@ -100,7 +100,7 @@ class Return:
                 async with copy.staged(may_take_step) as result:
                     assert disk.used_bytes <= disk.capacity_bytes
                     fetched.append(source.file_bytes)
-                    store.install(result.manifest, result.staged)
+                    store.jobs.install(result.manifest, result.staged)
 
         with source.offer() as data:
             drive(run(data), MonotonicClock())
@@ -150,7 +150,7 @@ def test_new_days_come_last_because_they_would_take_the_spare_room():
 
 def test_files_with_deleted_points_are_replaced_by_smaller_ones_if_nothing_else_helps():
     scene = Return(spare_days=0.8).miss(DeletePlan(1_000, DEVICES[1]), day(DAYS), day(DAYS + 1))
-    while job := scene.leader.store.begin_reclaim(Reclaim(0.1, 100 * MIB), lambda: 100 * MIB):
+    while job := scene.leader.store.jobs.begin_reclaim(Reclaim(0.1, 100 * MIB), lambda: 100 * MIB):
         job.run()
         job.finish()
     assert len(scene.copy()) > 1
@@ -180,7 +180,7 @@ def test_a_damaged_file_waits_for_its_step():
     scene = with_prices()
     path = files_of(scene.follower)[0].directory_path
     scene.follower.disk.files[f"{DIRECTORY}/{path}"][50] ^= 1
-    scene.follower.store.note_damage(path, "a flipped bit")
+    scene.follower.store.health.note_damage(path, "a flipped bit")
     assert len(scene.copy()) > 1
 
 

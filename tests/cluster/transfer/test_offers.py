@@ -52,7 +52,7 @@ def test_a_request_that_is_repeated_after_a_timeout_waits_for_the_checksum_of_th
 
 @pytest.mark.parametrize("detail", Detail)
 def test_a_node_serves_a_copy_once_it_has_to_read_files_for_it(source, detail):
-    (file,) = source.store.data_files()
+    (file,) = source.store.files.data_files()
     with source.offer() as snapshot:
         periods_in(source, snapshot, detail)
         assert (detail is Detail.ALL_CHECKSUMS) == source.offered.serves_copy

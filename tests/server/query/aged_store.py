@@ -53,7 +53,7 @@ class AgedStore(Bench):
     def started(self):
         """The store after a restart and the first round of the summaries, with empty caches and counts."""
         self.reopen()
-        with self.store.pinned_files("root.a") as (files, _):
+        with self.store.reads.pinned_files("root.a") as (files, _):
             self.store.summaries.coverage("root.a", files)
         self.disk.forget_counts()
         return self.store

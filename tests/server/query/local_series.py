@@ -49,7 +49,7 @@ class StoreCursor:
 def by_scans(store, wanted, bounds, page_cells=PAGE_CELLS):
     condition = ScanCondition((bounds,), (), is_whole=True)
     aggregators = []
-    for database in store.databases():
+    for database in store.schema.databases():
         scans = planned_scans(series for series in wanted if is_prefix(database, series.device))
         open_cursor = partial(StoreCursor, store, database, page_cells)
         aggregators.append(ScanAggregator(open_cursor, scans, condition, NEWEST_FORMAT))
@@ -60,7 +60,7 @@ def by_readers(store, wanted, bounds, windows=None):
     def aggregator(series):
         path, data_type = path_of(series), series.key[1]
         asked = WindowsOfSeries(path, data_type, within(*bounds), series.functions)
-        read, last_point = partial(store.open_series, path), partial(store.last_point, path, data_type)
+        read, last_point = partial(store.reads.open_series, path), partial(store.reads.last_point, path, data_type)
         return stored_aggregator(asked, series.position, windows, read, last_point, GUARD)
 
     return SequentialAggregator(list(map(aggregator, wanted)))

@@ -62,13 +62,13 @@ def plant(days, *, is_summarized=True, deletion=None):
 
 
 def first_points(store, path, count=3, condition=None):
-    with closing(store.open_series(path, condition)) as reader:
+    with closing(store.reads.open_series(path, condition)) as reader:
         return reader.next_batch(count)[0].tolist()
 
 
 def last_times(store, devices, key):
     points = LastPoints(SeriesTable.of_column(devices, key))
-    LastPointSearch(points, store.open_devices, *EVER, lambda: None).run(np.arange(len(devices)))
+    LastPointSearch(points, store.reads.open_devices, *EVER, lambda: None).run(np.arange(len(devices)))
     return [time if is_found else None for time, is_found in zip(points.times.tolist(), points.is_found, strict=True)]
 
 
@@ -81,7 +81,7 @@ def first_page(store, scan):
 
 
 def ordered_times(store, first, last):
-    (reader,) = store.open_devices(PUMPS[:1], 1)
+    (reader,) = store.reads.open_devices(PUMPS[:1], 1)
     with closing(reader):
         pages = OrderedChunks(reader, first, last, lambda: None).pages([HEAT])
         return [time for _, page in pages for time in page.times.tolist()]
@@ -106,14 +106,14 @@ QUERIES = {
     "both ends": lambda store, end: aggregates(store, PUMPS[0], HEAT) == [[0, end, end]],
     "both ends of a silent series": lambda store, end: aggregates(store, OLD_PUMP, HEAT) == [[0, DAY - 1, DAY - 1]],
     "both ends of an empty series": lambda store, end: aggregates(store, PUMPS[0], ("alarm", LOAD[1])) == [[None] * 3],
-    "the last point": lambda store, end: store.last_point(f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
+    "the last point": lambda store, end: store.reads.last_point(f"{PUMPS[0]}.heat", HEAT[1], *EVER)[0] == end,
     "the last point of a silent series": lambda store, end: (
-        store.last_point(f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
+        store.reads.last_point(f"{OLD_PUMP}.heat", HEAT[1], *EVER)[0] == DAY - 1
     ),
     "the last point of an empty series": lambda store, end: (
-        store.last_point(f"{PUMPS[0]}.alarm", LOAD[1], *EVER) is None
+        store.reads.last_point(f"{PUMPS[0]}.alarm", LOAD[1], *EVER) is None
     ),
-    "a value long ago": lambda store, end: store.value_at(f"{PUMPS[0]}.load", 5) == 5,
+    "a value long ago": lambda store, end: store.reads.value_at(f"{PUMPS[0]}.load", 5) == 5,
     "the first points": lambda store, end: first_points(store, f"{PUMPS[0]}.heat") == [0, 1, 2],
     "all points of a silent series": lambda store, end: first_points(store, f"{OLD_PUMP}.heat", 99) == [*range(DAY)],
     "all points of an empty series": lambda store, end: first_points(store, f"{PUMPS[0]}.alarm") == [],
@@ -183,7 +183,7 @@ def test_a_series_that_was_created_again_opens_few_files_of_the_deleted_one(days
     store = aged.started()
     assert [[None] * 3] == aggregates(store, PUMPS[0], ("load", HEAT[1]))
     assert [] == first_points(store, f"{PUMPS[0]}.load")
-    assert store.last_point(f"{PUMPS[0]}.load", HEAT[1], *EVER) is None
+    assert store.reads.last_point(f"{PUMPS[0]}.load", HEAT[1], *EVER) is None
     assert 4 == len(aged.disk.opened_data_files)
 
 
@@ -196,8 +196,8 @@ def test_a_search_by_value_opens_only_the_files_around_its_matches():
         # A condition on one series lets the others of its rows skip the same times.
         store = aged.started()
         with (
-            closing(store.open_series(f"{PUMPS[0]}.load")) as load,
-            closing(store.open_series(f"{PUMPS[0]}.heat")) as heat,
+            closing(store.reads.open_series(f"{PUMPS[0]}.load")) as load,
+            closing(store.reads.open_series(f"{PUMPS[0]}.heat")) as heat,
         ):
             heat.skip(load.unmatched(is_match))
             assert [*range(5 * DAY, 6 * DAY)] == heat.next_batch(1_000)[0].tolist()
@@ -207,7 +207,7 @@ def test_a_search_by_value_opens_only_the_files_around_its_matches():
 def test_the_extent_of_a_long_range_is_estimated_from_few_files(monkeypatch):
     monkeypatch.setattr(extent, "_EXACT_FILES", 8)
     aged = plant(OLD)
-    found = aged.started().extent(f"{PUMPS[0]}.load", *EVER)
+    found = aged.started().reads.extent(f"{PUMPS[0]}.load", *EVER)
     assert (OLD, OLD * DAY) == (len(found.files), found.rows_in_files)
     assert 15 == len(aged.disk.opened_data_files)
 

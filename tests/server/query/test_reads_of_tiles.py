@@ -59,10 +59,10 @@ class OrderedWorld(ScannedWorld):
             self.writer = None
             return
         self._finish_job()
-        if self.store.is_ordering:
-            self.job, self.ran = self.store.begin_switch(), False
+        if self.store.ordering.is_running:
+            self.job, self.ran = self.store.ordering.begin_switch(), False
             return
-        self.store.begin_sweep()
+        self.store.jobs.begin_sweep()
         self.begin_flush()
         while self.job is not None:
             self._finish_job()
@@ -78,11 +78,11 @@ class OrderedWorld(ScannedWorld):
             pass
 
     def check(self):
-        if self.random.random() < 0.8 or not any(file.is_tile for file in self.store.data_files()):
+        if self.random.random() < 0.8 or not any(file.is_tile for file in self.store.files.data_files()):
             return
         super().check()
         QueriedWorld.check(self)
-        if not self.store.is_ordering:
+        if not self.store.ordering.is_running:
             world.World.check(self)
 
 

@@ -32,7 +32,8 @@ class Cluster:
 def test_a_fenced_slot_is_refused_even_if_the_meta_log_is_old() -> None:
     schema = TimeseriesSchema(f"{HERE}.d.s", DataType.INT32)
     slots = HeldSlots([slot_of(HERE)], [HERE].__contains__, lambda: [HERE])
-    member: Any = SimpleNamespace(group=7, slots=slots, store=SimpleNamespace(find=lambda path: schema))
+    store = SimpleNamespace(schema=SimpleNamespace(find=lambda path: schema))
+    member: Any = SimpleNamespace(group=7, slots=slots, store=store)
     state = MetaState()
     node: Any = SimpleNamespace(cluster=Cluster(state))
     clock = MonotonicClock()

@@ -61,7 +61,7 @@ def opened_for_sum(aged, expected, **options):
 def summarize_unmerged(aged):
     """Flush, and write the first summary again before compaction has seen the new file."""
     aged.flush()
-    with aged.store.pinned_files("root.a") as (files, access):
+    with aged.store.reads.pinned_files("root.a") as (files, access):
         content = build_summary("root.a", files, access, (LEAST_TIME, 4 * DAY - 1), lambda: None)
     aged.store.summaries.add("root.a", encode_summary(content))
 
@@ -85,7 +85,7 @@ def test_windows_skip_the_gap_within_a_file_of_a_wrong_clock(aged, monkeypatch):
     aged.write_rows(PUMPS[0], [-(10**12), -(10**11)])
     aged.flush()
     summarize(aged)
-    assert (-(10**12), -(10**11)) in [(file.min_time, file.max_time) for file in aged.store.data_files()]
+    assert (-(10**12), -(10**11)) in [(file.min_time, file.max_time) for file in aged.store.files.data_files()]
     pages = Mock(wraps=test_scan_clauses.page_of_store)
     monkeypatch.setattr(test_scan_clauses, "page_of_store", pages)
     assert len(TIMES) + 2 == total(aged, PartialFunction.COUNT, width=HOUR)
@@ -106,7 +106,7 @@ def test_a_late_point_counts_at_once_and_only_its_summary_is_written_again(aged)
 def test_a_point_in_memory_ends_the_silence_of_a_series(aged):
     aged.write(tablet(OLD_PUMP, {"load": (LOAD[1], [7])}, [5 * DAY]))
     for _ in ("in memory", "in a file that no summary names"):
-        assert (5 * DAY, 7) == aged.store.last_point(f"{OLD_PUMP}.load", LOAD[1], LEAST_TIME, GREATEST_TIME)
+        assert (5 * DAY, 7) == aged.store.reads.last_point(f"{OLD_PUMP}.load", LOAD[1], LEAST_TIME, GREATEST_TIME)
         aged.flush()
 
 
@@ -122,7 +122,7 @@ def with_late_series():
             aged.write_rows(PUMPS[1], times)
         aged.flush()
     assert 3 == summarize(aged)
-    with aged.store.pinned_files("root.a") as (files, _):
+    with aged.store.reads.pinned_files("root.a") as (files, _):
         _, second, third = aged.store.summaries.coverage("root.a", files).summaries
     assert second.index.series_digest == third.index.series_digest
     assert second.index.series_count + 1 == third.index.series_count
@@ -137,7 +137,7 @@ def test_a_sum_has_a_series_that_only_lengthens_the_list_of_a_summary():
 
 
 def test_a_reader_does_not_skip_a_series_that_only_lengthens_the_list_of_a_summary():
-    with closing(with_late_series().open_series(f"{PUMPS[1]}.load")) as reader:
+    with closing(with_late_series().reads.open_series(f"{PUMPS[1]}.load")) as reader:
         times, _ = reader.next_batch(14 * DAY)
     assert list(range(8 * DAY, 14 * DAY)) == times.tolist()
 
@@ -196,7 +196,7 @@ def test_a_search_by_value_skips_no_time_at_which_a_replaced_value_would_match(a
     aged.write(tablet(PUMPS[0], {"load": (LOAD[1], [0, 0, 0, 0])}, [*range(DAY + 4, DAY + 8)]))
     summarize_unmerged(aged)
     is_old_value = Compare(CompareOp.EQ, FilterKind.VALUE, Scalar(ValueClass.LONG, DAY + 5))
-    with closing(aged.store.open_series(f"{PUMPS[0]}.load")) as reader:
+    with closing(aged.store.reads.open_series(f"{PUMPS[0]}.load")) as reader:
         assert not any(first <= DAY + 5 <= last for first, last in reader.unmatched(is_old_value))
 
 
@@ -209,7 +209,7 @@ def test_damage_anywhere_in_a_summary_changes_no_answer_and_is_repaired(aged):
         aged.disk.write_durably(path, damaged)
         aged.reopen()
         assert sum(TIMES) == total(aged) == total(aged, width=DAY)
-        assert aged.store.damage is None
+        assert aged.store.health.damage is None
         summarize(aged)
         # Two summaries share the list of their series, so that of one may not have been read.
         assert aged.disk.files[path] in (whole, damaged)
@@ -230,11 +230,11 @@ def test_a_summary_that_is_removed_under_a_running_store_is_written_again(aged):
 
 def test_a_damaged_data_file_is_reported_and_gets_no_summary():
     aged = AgedStore(DAYS)
-    oldest = min(aged.store.snapshot().manifest.files, key=lambda file: file.min_time)
+    oldest = min(aged.store.snapshots.take().manifest.files, key=lambda file: file.min_time)
     aged.disk.files[f"data/7/{oldest.directory_path}"][-20] ^= 1
     aged.reopen()
     summarize(aged)
-    assert aged.store.damage is not None
+    assert aged.store.health.damage is not None
     assert 1 == len(aged.summary_paths)
     with pytest.raises(FileDamaged):
         total(aged)

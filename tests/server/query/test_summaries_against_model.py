@@ -52,7 +52,7 @@ class SummarizedWorld(ScannedWorld):
 
     def summarize(self):
         self.finish_job()
-        while (job := self.store.begin_compaction()) is not None:
+        while (job := self.store.jobs.begin_compaction()) is not None:
             job.run()
             job.finish()
         for _ in range(self.random.choice([1, 20])):

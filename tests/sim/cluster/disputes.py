@@ -11,7 +11,7 @@ from iotdb_cluster.types.plans import InsertPlan
 def plant_wrong_value(scene, node, device, measurement, time, literal):
     """Change or add a point of an existing series in the memory of one node. It lasts once the node has flushed it."""
     scene.may_replicas_differ = True
-    (member,) = [member for member in node.node.groups if member.store.find(f"{device}.{measurement}")]
+    (member,) = [member for member in node.node.groups if member.store.schema.find(f"{device}.{measurement}")]
     member.store.apply(member.applied, InsertPlan(time, device, (measurement,), (literal,)))
 
 

@@ -73,7 +73,9 @@ class DropScene(SpreadScene):
     def holders(self) -> list[str]:
         """The nodes with a replica that holds the database."""
         alive = [node for node in self.nodes if node.is_alive]
-        return [node.place for node in alive for each in node.node.groups if each.store.has_database(self.database)]
+        return [
+            node.place for node in alive for each in node.node.groups if each.store.schema.has_database(self.database)
+        ]
 
     @contextmanager
     def held_call(self, member_class: Any, is_meant: Callable[[bytes], bool]) -> Iterator[None]:

@@ -56,7 +56,7 @@ class HistoryScene(MovingScene):
 
     def replicas_at(self, node):
         members = node.node.groups if node.is_alive else ()
-        return [member for member in members if member.store.has_database(DATABASE)]
+        return [member for member in members if member.store.schema.has_database(DATABASE)]
 
     def files_at(self, node):
         return [path for path in node.disk.files() if path.startswith("data/") and f"/{DATABASE}/" in path]
@@ -84,5 +84,5 @@ class HistoryScene(MovingScene):
         self.settle()
         for device, points in self.points.items():
             stores = [member.store for node in self.nodes for member in self.replicas_at(node)]
-            found = [read_all(store, f"{device}.v") for store in stores if store.find(f"{device}.v")]
+            found = [read_all(store, f"{device}.v") for store in stores if store.schema.find(f"{device}.v")]
             assert [sorted(points.items())] * (3 if points else 0) == found, device

@@ -140,7 +140,7 @@ class MoveWatch:
         series = [
             each
             for path, buckets in sorted(parts.items())
-            for each in (store.series(path) if buckets else ())
+            for each in (store.schema.series(path) if buckets else ())
             if bucket_of(each.path.rpartition(".")[0]) in buckets
         ]
         paths = whole + [each.path for each in series]
@@ -201,7 +201,7 @@ def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
                 found += [f"{directory}/moves/{number}" for number in disk.list_directory(f"{directory}/moves")]
             if not inside.startswith("root."):
                 continue
-            is_held = bool(member.slots.states.held(inside)) and member.store.has_database(inside)
+            is_held = bool(member.slots.states.held(inside)) and member.store.schema.has_database(inside)
             files = [f"{inside}/{file}" for file in disk.list_directory(f"{directory}/{inside}")]
             found += [f"{directory}/{file}" for file in files if not is_held or file not in named]
         found += [f"{directory}/{path}" for path in _of_other_buckets(member)]
@@ -211,10 +211,12 @@ def orphans(disk: Disk, members: Iterable[DataGroupMember]) -> list[str]:
 def _of_other_buckets(member: DataGroupMember) -> Iterator[str]:
     """Series and whole files of buckets that the group does not hold."""
     states = member.slots.states
-    for path in filter(states.slot_map.is_spread, member.store.databases()):
+    for path in filter(states.slot_map.is_spread, member.store.schema.databases()):
         held = states.slot_map.buckets_in(path, states.held(path)) or frozenset()
         yield from (
-            each.path for each in member.store.series(path) if bucket_of(each.path.rpartition(".")[0]) not in held
+            each.path
+            for each in member.store.schema.series(path)
+            if bucket_of(each.path.rpartition(".")[0]) not in held
         )
         files = member.store._state.databases[path].files
         yield from (file.directory_path for file in files if file.facts and held.isdisjoint(file.facts.shares.buckets))

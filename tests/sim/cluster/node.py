@@ -637,7 +637,7 @@ class SimNode:
         whole = ["identity", "raft/meta-snapshot"]
         for member in self.node.groups:
             whole.append(f"data/{member.group}/manifest")
-            if (schema := member.store._manifest.schema) and schema.size:
+            if (schema := member.store.files.manifest.schema) and schema.size:
                 lengths[f"data/{member.group}/{schema.name}"] = schema.size
         return lengths | {path: self.disk.size(path) for path in whole if self.disk.exists(path)}
 

@@ -61,8 +61,8 @@ class ReturnScene(HistoryScene):
 
     def until_a_step_is_installed(self):
         """True if the replica is incomplete afterwards."""
-        before = set(self.store.data_files())
-        self.until(lambda: set(self.store.data_files()) != before and not self.store.is_busy)
+        before = set(self.store.files.data_files())
+        self.until(lambda: set(self.store.files.data_files()) != before and not self.store.jobs.is_busy)
         return self.store.awaited is not None
 
     def until_it_waits_for_room(self):

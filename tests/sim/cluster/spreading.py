@@ -275,7 +275,7 @@ class SpreadWorld(BucketWorld):
         for node in (node for node in self.nodes if node.is_alive and self._has_generations()):
             state = node.node.cluster.state
             stores = [member.store for member in node.node.groups]
-            held = {(path, store.generation_of(path)) for store in stores for path in store.databases()}
+            held = {(path, store.schema.generation_of(path)) for store in stores for path in store.schema.databases()}
             if dead := [*state.generations.purges, *(one for one in held if state.generation_of(one[0]) != one[1])]:
                 self.violated(f"23: {node.place} still has the dropped databases {sorted(dead)}")
         for group in (group for group, found in contents.items() if len(found) > 1):

@@ -310,7 +310,7 @@ class World:
         """A failed proof changes no answer, so no other check would notice the fault behind it."""
         for node in (node for node in self.nodes if node.is_alive and not self.expects_failed_jobs):
             for member in node.node.groups:
-                for job in member.store.failed_jobs.by_input.values():
+                for job in member.store.health.failed_jobs.by_input.values():
                     if "/schema-" not in job.reason:  # A merge also waits for a damaged schema file.
                         self.violated(f"a job of node {node.number} has failed: {job.reason}")
 

@@ -179,7 +179,7 @@ class Cluster(MovingScene):
             if node.is_alive and node.node._controllers.repairs._repairs and not may_repair:
                 raise Unhealthy(f"{node.place} has repaired a replica that no step has damaged")
             for member in self.replicas([node]):
-                for path, damage in member.store._place.health.damaged.items():
+                for path, damage in member.store.files.place.health.damaged.items():
                     if f"data/{member.group}/{path}" not in node.damaged:
                         raise Unhealthy(f"{node.place} has a damaged file: {damage}")
 

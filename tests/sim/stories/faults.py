@@ -30,7 +30,9 @@ class _ReplicaFault(Step):
         needed(series in run.model.series)
         cluster.heal()
         background.Flush().play(run)
-        return {node: member for node in cluster.serving for member in node.node.groups if member.store.find(series)}
+        return {
+            node: member for node in cluster.serving for member in node.node.groups if member.store.schema.find(series)
+        }
 
 
 @dataclass(frozen=True)
@@ -67,7 +69,7 @@ class DamageAllReplicas(_ReplicaFault):
         """A file for as many nodes as possible, such that no chain of overlapping files joins two of them."""
         database = database_of(self.series)
         files = {
-            node: [file for file in member.store.data_files() if file.database == database]
+            node: [file for file in member.store.files.data_files() if file.database == database]
             for node, member in replicas.items()
         }
         chains = list(periods_of([file for own in files.values() for file in own], ()))

@@ -52,7 +52,7 @@ class Meetings:
     def watching(self):
         observers = (
             (StoreJobs, "_finish_flush", self._flushed),
-            (StoreJobs, "_finish_compaction", self._compacted),
+            (StoreJobs, "finish_compaction", self._compacted),
             (StoreJobs, "begin_reclaim", self._reclaiming),
             (StoreJobs, "_finish_install", self._installed),
             (StoreMoves, "install", self._moved),
@@ -67,10 +67,10 @@ class Meetings:
         for file in files:
             self.note(kind, file.database, range(hour_of(file.min_time), hour_of(file.max_time) + 1))
 
-    def _flushed(self, result, store, task, owners):
+    def _flushed(self, result, jobs, task, owners):
         self.note_files("flush", [file for file in task.catalog.files if file.version == task.version])
 
-    def _compacted(self, result, store, task, owner):
+    def _compacted(self, result, jobs, task, owner):
         if task.catalog is not None:
             self.note_files(_kind_of(task.choice), task.choice.files)
 
@@ -78,8 +78,8 @@ class Meetings:
         if isinstance(job, CompactionJob):
             self.note_files("reclaim", job._task.choice.files)
 
-    def _installed(self, result, store, task):
-        self.note_files("copy" if store.awaited is None else "copy in steps", task.catalog.files)
+    def _installed(self, result, jobs, task):
+        self.note_files("copy" if task.catalog.root.awaited is None else "copy in steps", task.catalog.files)
 
     def _moved(self, result, moves, number, content, *_):
         self.note_files("move", [file for database in content.databases for file in database.files])

@@ -34,7 +34,7 @@ class Order(Step):
                 if cluster.setup.is_upgraded:
                     _compute_checksums(member.store)
                 if self.sweeps:
-                    member.store.begin_sweep()
+                    member.store.jobs.begin_sweep()
             keepers.append(_EagerKeeper(node.node, self.job_ms or 0))
             node.run(keepers[-1].run(), node._work_ended)
         if self.job_ms is None:
@@ -68,7 +68,7 @@ class _EagerKeeper(OrderingKeeper):
 
 
 def _compute_checksums(store):
-    for database in store.databases():
+    for database in store.schema.databases():
         with store.history.pinned(database) as present:
             for period in present.periods_from(LEAST_TIME):
                 with suppress(FileDamaged):

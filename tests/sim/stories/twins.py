@@ -54,12 +54,12 @@ class SwapWithTwin(Step):
         twin = GroupStore.open(disk, directory, settings, _at_once)
         if self.compacts:
             _sweep(twin)
-        if self.is_damaged and (files := list(twin._catalog.files)):
+        if self.is_damaged and (files := list(twin.files.catalog.files)):
             file = node.draws.choice(files)
             run.meetings.note_files("repair", [file])
             path = file.directory_path
             disk.flip_somewhere(f"{directory}/{path}")
-            twin.note_damage(path, "a story has flipped a bit")
+            twin.health.note_damage(path, "a story has flipped a bit")
         source = Source(GroupStore.open(node.disk, directory, settings, _at_once), node.disk)
         copy(source, twin, disk, directory=f"{directory}/staged")
         _compare_checksums(source.store, twin)
@@ -75,12 +75,12 @@ def _at_once(work):
 
 
 def _sweep(store):
-    store.begin_sweep()
-    while (job := store.begin_compaction(may_fold=True)) is not None:
+    store.jobs.begin_sweep()
+    while (job := store.jobs.begin_compaction(may_fold=True)) is not None:
         job.run()
         job.finish()
-    if store.failed_jobs:
-        raise Unhealthy(f"a job of a twin has failed: {store.failed_jobs}")
+    if store.health.failed_jobs:
+        raise Unhealthy(f"a job of a twin has failed: {store.health.failed_jobs}")
 
 
 def _compare_checksums(source, twin):
@@ -89,11 +89,11 @@ def _compare_checksums(source, twin):
 
 
 def _checksums_of(store):
-    snapshot = store.snapshot()
+    snapshot = store.snapshots.take()
     sums = {}
     for database in snapshot.manifest.databases:
         periods = periods_of(database.files, deletions_of(database.path, snapshot.manifest.deletions))
         checksums = store.history.checksums_of(database.path, database.widened)
         sums[database.path] = sum_of(map(checksums.computed, periods))
-    store.release(snapshot)
+    store.snapshots.release(snapshot)
     return sums

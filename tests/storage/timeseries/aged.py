@@ -76,7 +76,7 @@ def write_rows(bench, device, times, name="v"):
 def settle(bench, **options):
     """Run compactions and surveys until none is left. Returns the jobs."""
     jobs = []
-    while job := bench.store.begin_compaction(**{"may_fold": True, **options}):
+    while job := bench.store.jobs.begin_compaction(**{"may_fold": True, **options}):
         job.run()
         job.finish()
         jobs.append(job)

@@ -58,7 +58,7 @@ class Bench:
         return set(self.disk.files) - schemas
 
     def flush(self) -> None:
-        run(self.store.begin_flush(EntryId(1, self.index), b""))
+        run(self.store.jobs.begin_flush(EntryId(1, self.index), b""))
 
     @property
     def indexes(self) -> list[FileIndex]:
@@ -74,12 +74,12 @@ class Bench:
 
     @contextmanager
     def store_snapshot(self) -> Iterator[StoreSnapshot]:
-        snapshot = self.store.snapshot()
+        snapshot = self.store.snapshots.take()
         yield snapshot
-        self.store.release(snapshot)
+        self.store.snapshots.release(snapshot)
 
     def compact(self) -> bool:
-        job = self.store.begin_compaction()
+        job = self.store.jobs.begin_compaction()
         if job is None:
             return False
         run(job)

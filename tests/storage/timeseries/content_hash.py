@@ -22,16 +22,16 @@ def expired_until(store: GroupStore, database: str) -> int | None:
 def content_hash(store: GroupStore, databases: Iterable[str] | None = None) -> str:
     """A hash of series and points without deleted ones. It does not depend on how the points are spread over files."""
     total = hashlib.sha256()
-    for database in store.databases() if databases is None else sorted(databases):
+    for database in store.schema.databases() if databases is None else sorted(databases):
         total.update(f"group {database} {expired_until(store, database)}\n".encode())
-        for schema in store.series(database):
-            total.update(_described(schema) + _points_digest(store.open_series(schema.path)))
+        for schema in store.schema.series(database):
+            total.update(_described(schema) + _points_digest(store.reads.open_series(schema.path)))
     return total.hexdigest()
 
 
 def series_hash(store: GroupStore, series: Iterable[TimeseriesSchema]) -> str:
     """Like `content_hash`, of some series."""
-    parts = (_described(schema) + _points_digest(store.open_series(schema.path)) for schema in series)
+    parts = (_described(schema) + _points_digest(store.reads.open_series(schema.path)) for schema in series)
     return hashlib.sha256(b"".join(parts)).hexdigest()
 
 
@@ -60,4 +60,4 @@ def _points_digest(reader: SeriesReader) -> bytes:
 
 def indexed_files(store):
     """The files of a store with their indexes, by database and version."""
-    return [(file, store._access.index_of(file)) for file in store._catalog.plain().files]
+    return [(file, store.files.access.index_of(file)) for file in store.files.catalog.plain().files]

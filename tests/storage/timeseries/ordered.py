@@ -55,8 +55,8 @@ def own_time(number, times):
 
 
 def begin_ordering(store, database="root.sg", **limits):
-    plan = store.plan_ordering(database, OrderingLimits(**limits), takes_earlier_releases=True)
-    return None if plan is None else store.begin_ordering(plan)
+    plan = store.ordering.plan(database, OrderingLimits(**limits), takes_earlier_releases=True)
+    return None if plan is None else store.ordering.begin(plan)
 
 
 def order(bench, database="root.sg", **limits):
@@ -67,13 +67,13 @@ def order(bench, database="root.sg", **limits):
         if job is None:
             return count
         run(job)
-        run(bench.store.begin_switch())
+        run(bench.store.ordering.begin_switch())
     raise AssertionError("ordering does not end")
 
 
 def tiles_of(bench):
-    return [file for file in bench.store.data_files() if file.is_tile]
+    return [file for file in bench.store.files.data_files() if file.is_tile]
 
 
 def all_points(bench):
-    return {schema.path: read_all(bench.store, schema.path) for schema in bench.store.series("root")}
+    return {schema.path: read_all(bench.store, schema.path) for schema in bench.store.schema.series("root")}

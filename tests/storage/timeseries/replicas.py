@@ -74,7 +74,7 @@ def copy(source, store, disk, *, is_paged=True, before_install=lambda: None, rep
         offer = RemoteHistory.of(data, source.list_periods)
         async with CopyAttempt(context, GROUP, store, offer, directory, report).staged() as result:
             before_install()
-            store.install(result.manifest, result.staged)
+            store.jobs.install(result.manifest, result.staged)
 
     with source.offer(is_paged=is_paged) as data:
         drive(run(data), MonotonicClock())

@@ -121,14 +121,14 @@ def test_a_flush_leaves_the_deleted_rows_of_old_files_to_surveys(monkeypatch):
     bench.reopen()
     settle(bench)
     assert [("root.sg.b",)] * YOUNG == [index.devices for index in bench.indexes]
-    assert () == bench.store._manifest.deletions
+    assert () == bench.store.files.manifest.deletions
 
 
 def test_a_low_disk_gets_the_room_of_rows_that_no_flush_has_counted():
     bench = running(YOUNG)
     bench.write(DeletePlan(YOUNG * ROWS, "root.sg.a"))
     bench.flush()
-    while job := bench.store.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20):
+    while job := bench.store.jobs.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20):
         job.run()
         job.finish()
     assert [("root.sg.b",)] * YOUNG == [index.devices for index in bench.indexes]
@@ -147,16 +147,16 @@ def test_a_sweep_rewrites_only_a_share_of_the_history_for_a_deleted_series(bench
     rewrites = []
     for _ in range(6):
         rewrites.append(sum(isinstance(job, CompactionJob) for job in settle(bench)))
-        bench.store.begin_sweep()
+        bench.store.jobs.begin_sweep()
     assert [0, 1, 1, 1, 1, 0] == rewrites
-    assert () == bench.store._manifest.deletions
+    assert () == bench.store.files.manifest.deletions
 
 
 def test_history_of_format_8_gains_its_facts_in_the_background_and_keeps_its_files():
     bench = aged(OLD, FORMAT_8)
     paths = bench.data_paths
     assert (2, []) == (len(bench.disk.opened_data_files), [path for path in bench.disk.files if "/files-" in path])
-    bench.store.use_format(NEWEST_FORMAT)
+    bench.store.files.use_format(NEWEST_FORMAT)
     write_rows(bench, "a", [OLD * ROWS])
     bench.flush()
     settle(bench)
@@ -173,7 +173,7 @@ def test_one_choice_looks_at_a_bounded_number_of_partitions(monkeypatch, examine
     write_rows(bench, "a", [OLD * ROWS])
     bench.flush()
     counts = []
-    while examined.clear() or (job := bench.store.begin_compaction(may_fold=True)):
+    while examined.clear() or (job := bench.store.jobs.begin_compaction(may_fold=True)):
         counts.append(len(examined))
         job.run()
         job.finish()
@@ -199,7 +199,7 @@ def test_the_end_of_a_flush_searches_no_file_that_has_only_got_new_facts(monkeyp
     def prepare(partitions):
         bench = aged(partitions)
         bench.write(DeleteTimeseriesPlan("root.sg.a.v"))
-        job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+        job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
         job.run()
         return job.finish
 
@@ -229,7 +229,7 @@ def with_a_deleted_device(partitions):
 
 def finds_no_reclaim(bench, most_bytes):
     def choose():
-        assert bench.store.begin_reclaim(Reclaim(1 / 64, most_bytes), lambda: most_bytes) is None
+        assert bench.store.jobs.begin_reclaim(Reclaim(1 / 64, most_bytes), lambda: most_bytes) is None
 
     return choose
 
@@ -244,7 +244,7 @@ def test_a_low_disk_looks_at_no_file_while_none_fits(monkeypatch):
 def test_a_low_disk_looks_at_no_file_while_a_reader_holds_all(monkeypatch):
     def prepare(partitions):
         bench = with_a_deleted_device(partitions)
-        bench.store.snapshot()
+        bench.store.snapshots.take()
         return finds_no_reclaim(bench, 1 << 20)
 
     assert [0, 0] == calls_at_two_ages(monkeypatch, FileSet, "__contains__", prepare)
@@ -255,7 +255,7 @@ def test_a_low_disk_looks_for_uncounted_rows_only_at_the_times_of_deletions(monk
         bench = aged(partitions, FORMAT_8, start_files=0)
         bench.write(ExpirePlan("root.sg", 0))
         bench.flush()
-        return lambda: bench.store.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20)
+        return lambda: bench.store.jobs.begin_reclaim(Reclaim(1 / 64, 1 << 20), lambda: 1 << 20)
 
     young, old = calls_at_two_ages(monkeypatch, store_space, "hiding_in", prepare)
     assert old <= young + SETTINGS.page_files

@@ -61,9 +61,9 @@ class Replica:
 
     def begin(self, *, flushes, **how):
         if self.job is None:
-            self.store.use_splits(self.splits)
+            self.store.files.use_splits(self.splits)
             last = EntryId(1, len(self.log))
-            self.job = self.store.begin_flush(last, b"") if flushes else self.store.begin_compaction(**how)
+            self.job = self.store.jobs.begin_flush(last, b"") if flushes else self.store.jobs.begin_compaction(**how)
         return self.job is not None
 
     def go_on(self):
@@ -93,9 +93,9 @@ class Replica:
 
     @contextlib.contextmanager
     def snapshot(self):
-        snapshot = self.store.snapshot()
+        snapshot = self.store.snapshots.take()
         yield snapshot
-        self.store.release(snapshot)
+        self.store.snapshots.release(snapshot)
 
 
 class Group:
@@ -261,11 +261,12 @@ class World:
         receiver.finish()
         with sender.snapshot() as snapshot:
             staged = {
-                file.directory_path: f"{receiver.store.stage_directory('s')}/{id(file)}" for file in snapshot.files
+                file.directory_path: f"{receiver.store.snapshots.stage_directory('s')}/{id(file)}"
+                for file in snapshot.files
             }
             for file in snapshot.files:
                 receiver.disk.write_durably(staged[file.directory_path], sender.disk.read(file.path))
-            receiver.store.install(type(snapshot.manifest).decode(snapshot.encode()), staged)
+            receiver.store.jobs.install(type(snapshot.manifest).decode(snapshot.encode()), staged)
         self.happened["snapshot"] += 1
 
     def plan_move(self):
@@ -302,22 +303,22 @@ class World:
         giver, parts = self.random.choice(move.source.replicas), {DATABASE: move.buckets}
         giver.flush()
         try:
-            offer = giver.store.offer_move(parts)
+            offer = giver.store.snapshots.offer_move(parts)
         except Busy:
             self.use_splits(move.source, giver)
             giver.compact(only_splits=True)
             self.happened["split"] += 1
-            offer = giver.store.offer_move(parts)
+            offer = giver.store.snapshots.offer_move(parts)
         content = MoveContent.decode(offer.content.encode())
         self.happened["sparse"] += any(
             each.index.is_sparse and each.file in content.files for each in offer.snapshot.files
         )
         for replica in move.target.replicas:
-            staging = replica.store.staging(move.number)
+            staging = replica.store.moves.staging(move.number)
             staging.begin(content)
             for file in content.files:
                 replica.disk.write_durably(staging.path_of(file), giver.disk.read(f"{DIRECTORY}/{file.directory_path}"))
-        giver.store.release(offer.snapshot)
+        giver.store.snapshots.release(offer.snapshot)
         return content
 
     def install(self, move, content):
@@ -337,17 +338,17 @@ class World:
 
     def check(self, group, replica):
         store, types = replica.store, {path: data_type for path, (data_type, _) in sorted(group.series.items())}
-        assert types == {schema.path: schema.data_type for schema in store.series("root")}
+        assert types == {schema.path: schema.data_type for schema in store.schema.series("root")}
         listing = Listing("root.**", False, Kind.SERIES, in_creation_order=self.random.random() < 0.5)
-        assert list(types) == sorted(row.path for row in store.listed(DATABASE, listing))
-        assert len(types) == total(store.listed(DATABASE, replace(listing, summed_level=1)))
+        assert list(types) == sorted(row.path for row in store.schema.listed(DATABASE, listing))
+        assert len(types) == total(store.schema.listed(DATABASE, replace(listing, summed_level=1)))
         first, last = self.random.choice([(LEAST_TIME, GREATEST_TIME), sorted(self.random.choices(range(13), k=2))])
         functions = self.random.choice([frozenset(PLAIN), LAST_FUNCTIONS, frozenset({Function.COUNT})])
         expected = {}
         for path, (data_type, points) in group.series.items():
             assert sorted(points.items()) == read_all(store, path), path
             inside = sorted(point for point in points.items() if first <= point[0] <= last)
-            assert max(inside, default=None) == store.last_point(path, data_type, first, last), path
+            assert max(inside, default=None) == store.reads.last_point(path, data_type, first, last), path
             expected |= {(path, function): [PLAIN[function](inside)] if inside else [] for function in functions}
         assert not types or expected == aggregated(store, types, functions, (first, last))
 
@@ -364,7 +365,7 @@ class World:
             # The oldest points of a file may stay until more of them expire, and keep the deletions behind them.
             if not any(each.since == LEAST_TIME and each.until < 12 for each in snapshot.manifest.deletions):
                 assert () == snapshot.manifest.deletions
-        assert [] == replica.store.staged_moves()
+        assert [] == replica.store.moves.staged()
         self.check(group, replica)
 
 
@@ -422,7 +423,7 @@ def both_series_and_device():
 @pytest.mark.parametrize("in_creation_order", [True, False])
 def test_a_series_and_a_device_of_one_path_are_each_listed_once(in_creation_order):
     _, group = both_series_and_device()
-    rows = group.replicas[0].store.listed(DATABASE, Listing("root.**", False, Kind.SERIES, in_creation_order))
+    rows = group.replicas[0].store.schema.listed(DATABASE, Listing("root.**", False, Kind.SERIES, in_creation_order))
     assert ["root.a.d.x", "root.a.d.x.s"] == [row.path for row in rows]
 
 
@@ -444,9 +445,9 @@ def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
     (path,) = [name for name in replica.disk.files if name.endswith(".parquet")]
     replica.disk.files[path][10] ^= 1
     replica.compact(only_splits=True)
-    assert replica.store.damage is not None
+    assert replica.store.health.damage is not None
     with pytest.raises(Busy, match=r"still being divided for the move$"):
-        replica.store.offer_move({DATABASE: move.buckets})
+        replica.store.snapshots.offer_move({DATABASE: move.buckets})
 
 
 def test_a_replica_that_has_not_split_a_file_gives_back_the_room_of_even_a_few_released_rows():

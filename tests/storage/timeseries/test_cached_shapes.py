@@ -50,31 +50,31 @@ def apply(tmp_path):
 
 @pytest.mark.parametrize("plan", [ROW, BLOCK], ids=["row", "block"])
 def test_an_insert_of_existing_series_is_known_before_and_after_it_is_applied(apply, plan):
-    assert apply.store.has_series(plan)
+    assert apply.store.schema.has_series(plan)
     apply(plan)
-    assert apply.store.has_series(plan)
+    assert apply.store.schema.has_series(plan)
 
 
 def test_an_insert_of_other_types_is_not_known(apply):
     apply(BLOCK)
-    assert not apply.store.has_series(BLOCK_OF_OTHER_TYPE)
+    assert not apply.store.schema.has_series(BLOCK_OF_OTHER_TYPE)
 
 
 def test_a_block_with_texts_is_not_known_even_if_their_column_is_empty(apply):
     columns = (*BLOCK.block.columns, BlockColumn("later", None, bytes(4), bytes(1)))
-    assert not apply.store.has_series(replace(BLOCK, block=replace(BLOCK.block, columns=columns)))
+    assert not apply.store.schema.has_series(replace(BLOCK, block=replace(BLOCK.block, columns=columns)))
 
 
 def test_a_block_whose_series_are_missing_is_not_known(apply):
     with pytest.raises(RowsNotWritten):
         apply(BLOCK_OF_OTHER_TYPE)
-    assert not apply.store.has_series(BLOCK_OF_OTHER_TYPE)
+    assert not apply.store.schema.has_series(BLOCK_OF_OTHER_TYPE)
 
 
 @pytest.mark.parametrize("plan", [ROW, BLOCK], ids=["row", "block"])
 def test_nothing_is_known_of_a_series_that_went(apply, plan):
     apply(plan, DeleteTimeseriesPlan("root.g.d.once"))
-    assert not apply.store.has_series(plan)
+    assert not apply.store.schema.has_series(plan)
 
 
 def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(apply):
@@ -86,7 +86,10 @@ def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(app
     s, t = ("s", DataType.INT64), ("t", DataType.INT64)
     filled = [("root.g.e", 2, {s: 2, t: 2}), ("root.g.f", 2, {s: 2, t: 2})]
     sparse = block("root.g", [("root.g.e", 1, {s: 1}), ("root.g.f", 1, {s: 1, t: 1})])
-    assert (True, False) == (apply.store.has_series(sparse), apply.store.has_series(block("root.g", filled)))
+    assert (True, False) == (
+        apply.store.schema.has_series(sparse),
+        apply.store.schema.has_series(block("root.g", filled)),
+    )
     apply(sparse)
     for other in (None, CreateSeriesPlan("root.g", ("root.g.e",), (Measurement("t", DataType.DOUBLE),))):
         apply(*([] if other is None else [other]))
@@ -95,12 +98,12 @@ def test_a_block_that_fills_cells_which_were_empty_before_needs_their_series(app
         assert [[0]] == [rows for _, rows in refused.value.refusals]
     apply(DeleteTimeseriesPlan("root.g.e.t"), CreateSeriesPlan("root.g", ("root.g.e",), (Measurement("t", t[1]),)))
     apply(block("root.g", filled))
-    assert 2 == apply.store.value_at("root.g.e.t", 2)
+    assert 2 == apply.store.reads.value_at("root.g.e.t", 2)
 
 
 def test_the_series_of_devices_are_looked_up_again_after_each_change(apply):
     def types():
-        kinds, kind_of = apply.store.known_series(("root.g.d", "root.g.e"))
+        kinds, kind_of = apply.store.schema.known_series(("root.g.d", "root.g.e"))
         return [{name: (each.data_type, each.props) for name, each in kinds[kind].items()} for kind in kind_of]
 
     once = {"once": (DataType.DOUBLE, ())}
@@ -145,4 +148,4 @@ def test_devices_that_differ_only_in_tags_are_checked_together(apply):
     devices = tuple(f"root.g.d{number}" for number in range(5))
     for device in devices:
         apply(CreateSeriesPlan("root.g", (device,), (Measurement("s", DataType.INT64, props=(("tag:n", device),)),)))
-    assert 1 == len(apply.store.known_series(devices).kinds)
+    assert 1 == len(apply.store.schema.known_series(devices).kinds)

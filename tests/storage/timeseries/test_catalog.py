@@ -65,22 +65,25 @@ def test_a_flush_that_meets_a_damaged_schema_file_asks_for_another_flush(bench, 
         bench.disk.remove(path)
     bench.device("root.sg.e", s=DataType.TEXT)
     bench.flush()
-    assert bench.store.wants_flush(worth_bytes=1 << 20)
+    assert bench.store.jobs.wants_flush(worth_bytes=1 << 20)
     bench.flush()
-    assert [path] == bench.store.catalog.take_rewritten()
+    assert [path] == bench.store.health.catalog.take_rewritten()
     bench.reopen()
-    assert (3, DataType.TEXT) == (bench.store.value_at("root.sg.d.s", 1), bench.store.find("root.sg.e.s").data_type)
+    assert (3, DataType.TEXT) == (
+        bench.store.reads.value_at("root.sg.d.s", 1),
+        bench.store.schema.find("root.sg.e.s").data_type,
+    )
 
 
 def test_the_new_schema_file_lacks_the_series_that_are_created_during_its_flush(bench):
-    bench.store.note_catalog_damage(Corruption(schema_path(bench), 0, "a bad sector"))
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    bench.store.health.note_catalog_damage(Corruption(schema_path(bench), 0, "a bad sector"))
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     bench.device("root.sg.d", later=DataType.INT64)
     job.run()
     job.finish()
-    assert bench.opened().find("root.sg.d.later") is None
+    assert bench.opened().schema.find("root.sg.d.later") is None
     bench.flush()
-    assert bench.opened().find("root.sg.d.later") is not None
+    assert bench.opened().schema.find("root.sg.d.later") is not None
 
 
 def test_every_flipped_bit_in_the_first_line_of_a_manifest_is_damage(bench):

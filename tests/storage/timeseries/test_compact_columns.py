@@ -31,7 +31,7 @@ LIMITS = PageLimits(100_000, 1_000_000)
 def shared(bench_over):
     """One row group with all devices. The cache is too small for one of its columns in full width."""
     bench = bench_over(column_cache_bytes=8 * reader.SHARED_ROWS - 1)
-    bench.store.use_format(NEWEST_FORMAT)
+    bench.store.files.use_format(NEWEST_FORMAT)
     for device, walk in zip(DEVICES, WALKS, strict=True):
         bench.device(device, v=D)
         bench.write(tablet(device, {"v": (D, walk)}, range(ROWS)))
@@ -49,7 +49,7 @@ def test_the_next_device_is_read_from_a_cache_that_could_not_hold_the_doubles(sh
     monkeypatch.delattr(reader.FileReader, "_read")
     assert repr(list(enumerate(WALKS[5].tolist()))) == repr(points_of(shared, DEVICES[5]))
     assert list(enumerate(WALKS[7])) == read_all(shared.store, f"{DEVICES[7]}.v")
-    assert WALKS[3, 70] == shared.store.value_at(f"{DEVICES[3]}.v", 70)
+    assert WALKS[3, 70] == shared.store.reads.value_at(f"{DEVICES[3]}.v", 70)
 
 
 def test_only_the_chosen_rows_are_unscaled(shared, monkeypatch):

@@ -84,8 +84,8 @@ def files_of(bench):
 
 def rewrite_all(bench):
     """Let the files lose their deleted points, so that no deletion is needed any more."""
-    bench.store.begin_sweep()
-    while job := bench.store.begin_compaction(may_fold=True):
+    bench.store.jobs.begin_sweep()
+    while job := bench.store.jobs.begin_compaction(may_fold=True):
         job.run()
         job.finish()
 
@@ -119,7 +119,7 @@ def test_a_deletion_over_the_whole_history_is_applied_to_the_own_files(deletion,
     absence.miss(deletion)
     if is_rewritten:
         rewrite_all(absence.leader)
-        assert () == absence.leader.store._manifest.deletions
+        assert () == absence.leader.store.files.manifest.deletions
     assert [] == absence.catch_up()
 
 
@@ -168,10 +168,10 @@ def test_no_number_of_a_deletion_gets_another_meaning():
     for bench in (absence.leader, absence.follower):
         bench.write(DeletePlan(5, DEVICES[0]), DeletePlan(10_000, DEVICES[1], 3))
         bench.flush()
-    used = {deletion.number for deletion in absence.follower.store._manifest.deletions}
+    used = {deletion.number for deletion in absence.follower.store.files.manifest.deletions}
     absence.miss(DeletePlan(10_000, DEVICES[2], 3))
     assert [] == absence.catch_up()
-    assert max(used) < min(deletion.number for deletion in absence.follower.store._manifest.deletions)
+    assert max(used) < min(deletion.number for deletion in absence.follower.store.files.manifest.deletions)
 
 
 def test_expired_days_are_dropped_and_the_others_kept():
@@ -229,7 +229,7 @@ def test_a_damaged_file_costs_its_own_times(is_noticed):
     content = absence.follower.disk.read(f"{DIRECTORY}/{path}")
     if is_noticed:
         absence.catch_up()  # its checksum is known from now on
-        absence.follower.store.note_damage(path, "a test")
+        absence.follower.store.health.note_damage(path, "a test")
     else:
         absence.follower.reopen()  # forgets the checksums of its proofs
     absence.follower.disk.write_durably(f"{DIRECTORY}/{path}", content[:10] + b"!" + content[11:])

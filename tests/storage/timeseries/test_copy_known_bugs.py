@@ -241,7 +241,7 @@ def test_a_database_without_points_is_copied_with_its_series(is_new):
     assert [] == absence.catch_up()
     assert () == files_of(absence.follower)
     assert absence.leader.store.covered == absence.follower.store.covered
-    assert len(DEVICES) == absence.follower.store.series_count
+    assert len(DEVICES) == absence.follower.store.schema.series_count
 
 
 def test_readers_get_the_new_points_after_a_copy_without_a_restart():
@@ -251,13 +251,18 @@ def test_readers_get_the_new_points_after_a_copy_without_a_restart():
     series = f"{DEVICES[0]}.s"
 
     def answers():
-        last_point = store.last_point(series, DataType.INT32, LEAST_TIME, GREATEST_TIME)
-        return last_point, store.value_at(series, 5), store.value_at(series, 105), len(read_all(store, series))
+        last_point = store.reads.last_point(series, DataType.INT32, LEAST_TIME, GREATEST_TIME)
+        return (
+            last_point,
+            store.reads.value_at(series, 5),
+            store.reads.value_at(series, 105),
+            len(read_all(store, series)),
+        )
 
     assert ((509, 1), 1, 1, 60) == answers()
     absence.follower.write(points(DEVICES[0], [900], 2))
     absence.miss(points(DEVICES[0], [900], 2), points(DEVICES[0], [5], 3), DeletePlan(900, series, 105))
-    earlier_reader = store.open_series(series)
+    earlier_reader = store.reads.open_series(series)
     copy(Source(absence.leader.store, absence.leader.disk), store, absence.follower.disk)
     assert ((104, 1), 3, None, 15) == answers()
     batches = iter(lambda: len(earlier_reader.next_batch(1_000)[0]), 0)

@@ -81,15 +81,15 @@ class Player:
     def do(self, action: str) -> None:
         job: Any
         if action == "flush":
-            job = self.store.begin_flush(EntryId(1, len(self.plans)), b"")
+            job = self.store.jobs.begin_flush(EntryId(1, len(self.plans)), b"")
         else:
-            job = self.store.begin_compaction()
+            job = self.store.jobs.begin_compaction()
         if job is not None:
             job.run()
             job.finish()
 
     def compare(self) -> None:
-        assert sorted(self.model.types) == [schema.path for schema in self.store.series("root")]
+        assert sorted(self.model.types) == [schema.path for schema in self.store.schema.series("root")]
         for path, points in self.model.points.items():
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path))
 
@@ -104,7 +104,7 @@ def test_a_power_cut_at_any_step_loses_nothing_and_leaves_nothing_over() -> None
         has_crashed = player.has_crashed
         player.disk.crash()
         store = player.opened()
-        snapshot = store.snapshot()
+        snapshot = store.snapshots.take()
         found = {
             name for database in ("root.a", "root.b") for name in player.disk.list_directory(f"{DIRECTORY}/{database}")
         }

@@ -31,7 +31,7 @@ def written(bench, values, data_type=D, name="v"):
 
 
 def values_of(bench, name="v"):
-    reader = bench.store.open_series(f"root.sg.d.{name}")
+    reader = bench.store.reads.open_series(f"root.sg.d.{name}")
     _, values = reader.next_batch(10**6)
     reader.close()
     return values
@@ -95,8 +95,8 @@ def test_files_are_scaled_from_format_5_on_and_old_ones_only_when_they_are_merge
     values = walk()
     bench = written(bench_over(format=FORMAT_4, compact_at_tiers=2, hours_per_day=86_400), values)
     assert [(FileForm.PLAIN, None)] == [(index.form, index.hours) for index in bench.indexes]
-    bench.store.use_format(FORMAT_5)
-    assert bench.store.begin_compaction(may_fold=True) is None
+    bench.store.files.use_format(FORMAT_5)
+    assert bench.store.jobs.begin_compaction(may_fold=True) is None
     bench.write(tablet("root.sg.d", {"v": (D, values)}, range(ROWS)))
     bench.flush()
     assert bench.compact()

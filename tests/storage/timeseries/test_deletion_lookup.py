@@ -133,7 +133,7 @@ def flushed(bench_over):
 def last_value(bench, bounds=EVER):
     first = np.zeros(1, np.int64)
     found = LastPoints(SeriesTable(["root.sg.d"], [("s", I)], first, first))
-    LastPointSearch(found, bench.store.open_devices, *bounds, lambda: None).run(first)
+    LastPointSearch(found, bench.store.reads.open_devices, *bounds, lambda: None).run(first)
     return found.values[I][found.is_found].tolist()
 
 

@@ -30,7 +30,7 @@ EVER = min(TIMES), max(TIMES)
 def pages_of(store, scan, limits):
     """Each page after a trip through its bytes, with the devices that it has read."""
     while scan.devices:
-        page = decode_page(encode_page(store.scanner(scan, lambda: None).page(limits)))
+        page = decode_page(encode_page(store.reads.scanner(scan, lambda: None).page(limits)))
         yield scan.devices[: len(page.counts)], page
         finished = len(page.counts) - (page.resume is not None)
         scan = replace(scan, devices=scan.devices[finished:], resume=page.resume)
@@ -90,7 +90,7 @@ class ScannedWorld(World):
             encode_series(SeriesTable(DEVICES, keys, device_of, np.array([*map(keys.index, own_keys)])))
         )
         found = LastPoints(series)
-        LastPointSearch(found, self.store.open_devices, first, last, lambda: None).run(np.arange(len(paths)))
+        LastPointSearch(found, self.store.reads.open_devices, first, last, lambda: None).run(np.arange(len(paths)))
         points = decode_last_points(encode_last_points(found, 1 << 20), series)
         for at, path in enumerate(paths):
             own = self.model.points.get(path, {})
@@ -136,19 +136,19 @@ def test_a_scan_of_two_databases_must_be_routed_again(long_strings):
     long_strings.write(create("root.b.c.d.s", DataType.INT32))
     scan = DeviceScan(["root.a.m", "root.b.c.d"], None, *EVER, RowChoice.ALL)
     with pytest.raises(SlotMoving):
-        long_strings.store.scanner(scan, lambda: None).page(PageLimits(100, 1_000))
+        long_strings.store.reads.scanner(scan, lambda: None).page(PageLimits(100, 1_000))
 
 
 def test_a_response_has_as_many_last_points_as_fit(long_strings):
     series = SeriesTable(["root.a.m", "root.a.n"], [("log", DataType.TEXT)], np.arange(2), np.zeros(2, int))
     found = LastPoints(series)
-    LastPointSearch(found, long_strings.store.open_devices, *EVER, lambda: None).run(np.arange(2))
+    LastPointSearch(found, long_strings.store.reads.open_devices, *EVER, lambda: None).run(np.arange(2))
     assert [19] == decode_last_points(encode_last_points(found, 10), series).times.tolist()
 
 
 def test_a_page_that_is_cut_off_is_refused(long_strings):
     scan = DeviceScan(["root.a.m"], None, 0, 1, RowChoice.ALL)
-    data = encode_page(long_strings.store.scanner(scan, lambda: None).page(PageLimits(100, 1_000)))
+    data = encode_page(long_strings.store.reads.scanner(scan, lambda: None).page(PageLimits(100, 1_000)))
     for length in range(len(data)):
         with pytest.raises(MalformedInput):
             decode_page(data[:length])

@@ -136,17 +136,17 @@ def test_a_restart_forgets_no_deleted_rows(devices: Any) -> None:
     devices.flush()
     size = devices.store.space.file_bytes
     devices.reopen()
-    assert not devices.store.wants_flush()
+    assert not devices.store.jobs.wants_flush()
     assert devices.compact()
     assert devices.store.space.file_bytes < size
 
 
 def test_a_full_disk_is_freed_by_deleting_a_device(devices: Any) -> None:
     devices.write(DeletePlan(1000, "root.sg.*"))
-    assert not devices.store.wants_flush(worth_bytes=1)
-    assert devices.store.wants_flush(worth_bytes=0)
+    assert not devices.store.jobs.wants_flush(worth_bytes=1)
+    assert devices.store.jobs.wants_flush(worth_bytes=0)
     devices.flush()
-    job = devices.store.begin_compaction(most_bytes=0)
+    job = devices.store.jobs.begin_compaction(most_bytes=0)
     job.run()
     job.finish()
     assert {} == data_files(devices)
@@ -166,10 +166,10 @@ def test_deletions_of_other_databases_do_not_count(devices: Any) -> None:
 def test_a_rewrite_that_takes_too_long_is_tried_less_and_less(devices: Any) -> None:
     devices.write(DeletePlan(1000, "root.sg.e"))
     attempts = 0
-    devices.store.memtable_limit_bytes = -1  # memory is full again before the job ends
+    devices.store.jobs.memtable_limit_bytes = -1  # memory is full again before the job ends
     for _ in range(30):
         devices.flush()
-        job = devices.store.begin_compaction(should_stop=lambda: True)
+        job = devices.store.jobs.begin_compaction(should_stop=lambda: True)
         if job is not None:
             attempts += 1
             job.run()
@@ -196,7 +196,7 @@ ROOMY = Reclaim(least_share=1 / 64, most_bytes=10**9)
 
 
 def reclaims(bench, reclaim, *, room=lambda: inf):
-    job = bench.store.begin_reclaim(reclaim, room)
+    job = bench.store.jobs.begin_reclaim(reclaim, room)
     if job is not None:
         job.run()
         job.finish()
@@ -208,19 +208,19 @@ def used_bytes(bench):
 
 
 def waits(bench, reclaim):
-    return [space.wait for space in bench.store.waiting_space(reclaim)]
+    return [space.wait for space in bench.store.jobs.waiting_space(reclaim)]
 
 
 @pytest.mark.parametrize(("plan", "left"), [(DeletePlan(9, "root.sg.e"), 290), (ExpirePlan("root.sg", 9), 270)])
 def test_a_low_disk_gets_back_what_would_otherwise_wait(devices, plan, left):
     devices.write(plan)
-    assert devices.store.wants_flush(worth_bytes=0)
+    assert devices.store.jobs.wants_flush(worth_bytes=0)
     devices.flush()
     assert [Wait.TURN] == waits(devices, ROOMY)
     assert reclaims(devices, ROOMY)
     assert [left] == list(data_files(devices).values())
     assert [] == waits(devices, ROOMY)
-    assert not devices.store.wants_flush(worth_bytes=0)
+    assert not devices.store.jobs.wants_flush(worth_bytes=0)
 
 
 def test_a_ttl_does_not_rewrite_the_oldest_file_for_each_expired_row(devices):
@@ -244,7 +244,9 @@ def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devi
     assert reclaims(devices, tight, room=room)
     assert before == devices.files
     assert not reclaims(devices, tight)
-    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.waiting_space(tight)]
+    assert [(Wait.ROOM, 100)] == [
+        (space.wait, space.missing_bytes) for space in devices.store.jobs.waiting_space(tight)
+    ]
     assert reclaims(devices, ROOMY)
 
 
@@ -262,7 +264,7 @@ def test_files_that_a_reader_holds_are_reported(devices):
         devices.write(DeletePlan(1000, "root.sg"))
         devices.flush()
         assert [(Wait.READERS, size)] == [
-            (space.wait, space.size_bytes) for space in devices.store.waiting_space(ROOMY)
+            (space.wait, space.size_bytes) for space in devices.store.jobs.waiting_space(ROOMY)
         ]
     assert [] == waits(devices, ROOMY)
 
@@ -302,7 +304,7 @@ def test_the_directory_of_a_dropped_database_goes_when_no_reader_or_move_may_nee
             bench.flush()
             bench.flush()
             assert any(directory.iterdir())
-        move = bench.store.staging(1)
+        move = bench.store.moves.staging(1)
         move.begin(MoveContent(bench.store.covered))
         bench.flush()
         assert directory.exists()

@@ -38,7 +38,7 @@ def test_nothing_is_proved_without_a_record():
 
 
 def is_first_day_unchanged(store, after):
-    return is_unchanged(store.snapshot().manifest.epochs["root.sg"], after, 0, 9)
+    return is_unchanged(store.snapshots.take().manifest.epochs["root.sg"], after, 0, 9)
 
 
 def test_a_database_that_is_created_again_between_two_flushes_has_changed_everywhere():
@@ -58,13 +58,13 @@ def test_a_database_that_gets_files_by_a_move_has_changed_everywhere():
     store = target.store
 
     def flush():
-        job = store.begin_flush(store.applied, b"")
+        job = store.jobs.begin_flush(store.applied, b"")
         job.run()
         job.finish()
 
     store.apply(EntryId(1, 1), SCHEMA[0])
     flush()
     target.copy(MoveSourceNode(replica(days_per_flush=1, days=1)), fenced=True)
-    store.install_move(EntryId(1, 2), MOVE, store.staging(MOVE).sealed(), spread={"root.sg"})
+    store.install_move(EntryId(1, 2), MOVE, store.moves.staging(MOVE).sealed(), spread={"root.sg"})
     flush()
     assert not is_first_day_unchanged(store, 1)

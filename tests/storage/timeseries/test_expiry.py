@@ -36,7 +36,7 @@ def test_what_has_expired_stays_gone_when_points_of_its_age_are_taken_again(benc
     bench.device("root.sg.d", s=I)
     bench.write(rows(1, 3, 9), ExpirePlan("root.sg", 4), ExpirePlan("root.sg", 2))
     assert 2 == expired_until(bench.store, "root.sg")
-    assert (True, False) == (bench.store.expires("root.sg", 1), bench.store.expires("root.sg", 2))
+    assert (True, False) == (bench.store.reads.expires("root.sg", 1), bench.store.reads.expires("root.sg", 2))
     bench.write(InsertPlan(4, "root.sg.d", ("s",), ("44",)), ExpirePlan("root.sg", LEAST_TIME))
     assert expired_until(bench.store, "root.sg") is None
     bench.write(rows(1))
@@ -76,12 +76,12 @@ def test_files_in_which_everything_has_expired_are_removed(bench_over: Any) -> N
 
 def test_a_group_asks_only_for_what_concerns_something(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
-    assert not bench.store.expires("root.sg", 10)
+    assert not bench.store.reads.expires("root.sg", 10)
     bench.write(rows(5))
     bench.flush()
-    assert not bench.store.expires("root.sg", 4)
-    assert bench.store.expires("root.sg", 5)
-    assert not bench.store.expires("root.other", 5)
+    assert not bench.store.reads.expires("root.sg", 4)
+    assert bench.store.reads.expires("root.sg", 5)
+    assert not bench.store.reads.expires("root.other", 5)
     with pytest.raises(StorageGroupUnknown):
         bench.store.apply(EntryId(1, 99), ExpirePlan("root.other", 1))
 

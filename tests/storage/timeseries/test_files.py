@@ -59,8 +59,8 @@ def flushed(bench_over: Any, tmp_path: Path) -> Any:
 
 
 def parquet_of(bench: Any) -> str:
-    snapshot = bench.store.snapshot()
-    bench.store.release(snapshot)
+    snapshot = bench.store.snapshots.take()
+    bench.store.snapshots.release(snapshot)
     (file,) = snapshot.files
     return str(bench.disk.root / file.path)
 
@@ -78,7 +78,7 @@ def test_a_bad_sector_in_a_data_file_is_damage_to_that_file(
 
     monkeypatch.setattr(RealDisk, "read", refused)
     if number == errno.EIO:
-        assert path.endswith(flushed.opened().damage.path)
+        assert path.endswith(flushed.opened().health.damage.path)
     else:
         with pytest.raises(StorageFailure, match=Path(path).name):
             flushed.reopen()
@@ -234,14 +234,14 @@ def test_a_start_notes_a_damaged_file_with_its_name_and_place(bench: Any, place:
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][place] ^= 4
     store = bench.opened()
-    assert f"{path}, offset 0: " in str(store.damage)
+    assert f"{path}, offset 0: " in str(store.health.damage)
     with pytest.raises(FileDamaged, match="iotdb-cluster status"):
         read_all(store, "root.sg.d.a")
     assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
 
 
 def checked_blocks(store: Any) -> int:
-    return len([block for file in store.data_files() for block in store.check_file(file.directory_path)])
+    return len([block for file in store.files.data_files() for block in store.health.check_file(file.directory_path)])
 
 
 def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
@@ -252,9 +252,9 @@ def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     bench.disk.files[path][(1 << 20) + 5] ^= 1
     bench.reopen()
-    assert bench.store.damage is None
+    assert bench.store.health.damage is None
     assert 1 == checked_blocks(bench.store)
-    assert "offset 1048576: the checksum of bytes 1048576 to 2097152" in str(bench.store.damage)
+    assert "offset 1048576: the checksum of bytes 1048576 to 2097152" in str(bench.store.health.damage)
 
 
 def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -269,7 +269,7 @@ def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch:
     assert 1 == checked_blocks(bench.store)
     assert [(1, 1.0), (2, 2.0)] == read_all(bench.store, "root.sg.d.a")
     assert 1 == len(mapped)
-    assert bench.store.damage is None
+    assert bench.store.health.damage is None
 
 
 def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) -> None:
@@ -286,7 +286,7 @@ def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) 
     bench.disk.files[damaged][len(bench.disk.files[damaged]) // 3] ^= 1
     before = bytes(bench.disk.files[damaged])
     assert bench.compact()  # the job finds the damage and stops
-    assert bench.store.damage is not None and damaged == bench.store.damage.path
+    assert bench.store.health.damage is not None and damaged == bench.store.health.damage.path
     assert bench.compact()
     assert not bench.compact()
     files = [name for name in sorted(bench.disk.files) if name.endswith(".parquet")]
@@ -312,7 +312,7 @@ def test_a_compaction_does_not_hide_damage_outside_the_checksums_of_parquet(benc
     bench.disk.files[paths[0]][0] ^= 1
     assert bench.compact()
     assert paths == bench.data_paths
-    assert paths[0] == bench.store.damage.path
+    assert paths[0] == bench.store.health.damage.path
 
 
 def test_the_files_before_and_after_a_damaged_one_are_not_merged(bench_over: Any) -> None:
@@ -323,7 +323,7 @@ def test_the_files_before_and_after_a_damaged_one_are_not_merged(bench_over: Any
         bench.write(tablet("root.sg.d", {"a": (T, [value])}, [time]))
         bench.flush()
     _, correction, _ = bench.data_paths
-    bench.store.note_damage(correction.removeprefix(f"{DIRECTORY}/"), "a bad sector")
+    bench.store.health.note_damage(correction.removeprefix(f"{DIRECTORY}/"), "a bad sector")
     assert not bench.compact()
 
 
@@ -336,7 +336,7 @@ def test_a_page_that_is_damaged_while_the_node_runs_is_noticed_when_it_is_read(b
     bench.disk.files[path][len(bench.disk.files[path]) // 3] ^= 4
     with pytest.raises(FileDamaged, match=path):
         read_all(bench.store, "root.sg.d.a")
-    assert bench.store.damage is not None and path == bench.store.damage.path
+    assert bench.store.health.damage is not None and path == bench.store.health.damage.path
 
 
 @pytest.mark.parametrize("is_sparse", [False, True])
@@ -345,7 +345,7 @@ def test_no_flipped_bit_changes_a_result_while_the_node_runs(
 ) -> None:
     """Parquet's own checksums leave out the footer and the headers of pages."""
     monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.writer.is_sparse", lambda *_: is_sparse)
-    bench.store.use_format(NEWEST_FORMAT)
+    bench.store.files.use_format(NEWEST_FORMAT)
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [time * time for time in range(12)])}, range(12)))
     bench.flush()
@@ -392,8 +392,8 @@ def test_damage_is_noticed_by_a_query_that_needs_only_the_statistics_of_a_file(
     data = bench.disk.files[path]
     data[data.index(b"iotdb_cluster.statistics") + 40 if is_inside else -1] ^= 4
     with pytest.raises(FileDamaged, match=path):
-        bench.store.open_series("root.sg.d.a").next_piece().statistics(["least"])
-    assert bench.store.damage is not None and path == bench.store.damage.path
+        bench.store.reads.open_series("root.sg.d.a").next_piece().statistics(["least"])
+    assert bench.store.health.damage is not None and path == bench.store.health.damage.path
 
 
 def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -407,7 +407,7 @@ def test_an_error_without_damage_is_no_damage(bench: Any, monkeypatch: pytest.Mo
     monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.opened_files.OpenedFiles._open", fail)
     with pytest.raises(pa.ArrowMemoryError):
         read_all(bench.store, "root.sg.d.a")
-    assert bench.store.damage is None
+    assert bench.store.health.damage is None
 
 
 def test_a_start_notes_a_missing_file_and_a_short_one(bench: Any) -> None:
@@ -418,10 +418,10 @@ def test_a_start_notes_a_missing_file_and_a_short_one(bench: Any) -> None:
     whole = bench.disk.files[path]
     for damaged in (whole[:-1], whole + b"x"):
         bench.disk.files[path] = damaged
-        assert path == bench.opened().damage.path
+        assert path == bench.opened().health.damage.path
     del bench.disk.files[path]
     store = bench.opened()
-    assert f"{path}, offset 0: the file is missing" in str(store.damage)
+    assert f"{path}, offset 0: the file is missing" in str(store.health.damage)
     with pytest.raises(FileDamaged, match=path):
         read_all(store, "root.sg.d.a")
 
@@ -449,7 +449,7 @@ def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
 def test_a_crash_leaves_no_files_that_nobody_names(bench: Any) -> None:
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     bench.disk.crash_in = 3
     with pytest.raises(Crash):
         job.run()
@@ -464,7 +464,7 @@ def test_a_flush_that_fails_raises_and_nothing_is_taken_for_written(bench: Any) 
     bench.device("root.sg.d", a=D)
     bench.write(tablet("root.sg.d", {"a": (D, [1.0])}, [1]))
     bench.disk.failing = lambda operation, path: operation == "sync"
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     with pytest.raises(StorageFailure):
         job.run()
     with pytest.raises(StorageFailure):
@@ -485,7 +485,7 @@ def test_a_dropped_database_leaves_its_files_only_until_the_next_flush(bench: An
     bench.write(DeleteStorageGroupPlan("root.sg"))
     bench.flush()
     bench.reopen()
-    assert [] == bench.store.databases()
+    assert [] == bench.store.schema.databases()
 
 
 def test_a_series_made_again_with_another_type_shows_nothing_of_the_old_one(bench: Any) -> None:
@@ -493,11 +493,11 @@ def test_a_series_made_again_with_another_type_shows_nothing_of_the_old_one(benc
     bench.write(tablet("root.sg.d", {"a": (T, [b"old"] * 3), "b": (I, [1, 2, 3])}, [1, 2, 3]))
     bench.flush()
     bench.write(tablet("root.sg.d", {"a": (T, [b"older"])}, [4]))
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     bench.write(DeleteTimeseriesPlan("root.sg.d.a"), create("root.sg.d.a", D))
     bench.write(tablet("root.sg.d", {"a": (D, [2.5])}, [2]))
     assert [(2, 2.5)] == read_all(bench.store, "root.sg.d.a")
-    assert bench.store.value_at("root.sg.d.a", 4) is None
+    assert bench.store.reads.value_at("root.sg.d.a", 4) is None
     job.run()
     job.finish()
     assert [(2, 2.5)] == read_all(bench.store, "root.sg.d.a")

@@ -92,7 +92,7 @@ def test_a_filter_that_does_not_suit_the_series_is_refused(
     bench.device("root.sg.d", s=data_type)
     for whole in (condition, Not(condition), And(condition, condition), Or(GroupByWindows(1, 1, 0, 1), condition)):
         with pytest.raises(error):
-            bench.store.open_series("root.sg.d.s", whole)
+            bench.store.reads.open_series("root.sg.d.s", whole)
 
 
 def test_a_filter_on_values_sees_only_the_newest_ones(bench: Any) -> None:

@@ -24,7 +24,7 @@ def rows(device, times):
 
 
 def compact_and_fold(bench):
-    while (job := bench.store.begin_compaction(may_fold=True)) is not None:
+    while (job := bench.store.jobs.begin_compaction(may_fold=True)) is not None:
         job.run()
         job.finish()
 
@@ -36,7 +36,7 @@ def rewrites_history(bench, *plans):
     bench.write(*plans)
     bench.flush()
     compact_and_fold(bench)
-    return bench.store.data_file(largest.directory_path) is None
+    return bench.store.files.data_file(largest.directory_path) is None
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ def test_one_row_in_the_future_leaves_the_history_alone(plant):
 def test_late_rows_of_many_devices_are_folded_once_between_two_sweeps(plant):
     late = [rows(device, [500]) for device in DEVICES]
     assert [True, False, False] == [rewrites_history(plant, *late) for _ in range(3)]
-    plant.store.begin_sweep()
+    plant.store.jobs.begin_sweep()
     assert [True, False] == [rewrites_history(plant, *late) for _ in range(2)]
 
 
@@ -109,6 +109,6 @@ def test_a_copy_between_replicas_that_flush_at_other_rows_has_no_range_above_a_p
             bench.write(rows(FIRST, times[start:end]))
             bench.flush()
             compact_and_fold(bench)
-        periods.append(list(periods_of(bench.store.data_files(), ())))
+        periods.append(list(periods_of(bench.store.files.data_files(), ())))
     cells = [sum(file.facts.cells for period in pair.own for file in period.files) for pair in pair_up(*periods)]
     assert max(cells) <= settings.partition_cells

@@ -110,7 +110,7 @@ class Plant(World):
 
     def upgrade(self):
         self.format = min(self.format + 1, NEWEST_FORMAT)
-        self.store.use_format(self.format)
+        self.store.files.use_format(self.format)
 
     def finish(self):
         while self.job is not None:
@@ -123,9 +123,9 @@ class Plant(World):
 
     def fold(self):
         self.finish()
-        self.store.begin_sweep()
+        self.store.jobs.begin_sweep()
         for _ in range(200):
-            if (job := self.store.begin_compaction(may_fold=True)) is None:
+            if (job := self.store.jobs.begin_compaction(may_fold=True)) is None:
                 return
             job.run()
             job.finish()
@@ -179,7 +179,7 @@ class Plant(World):
             times = [time for time in times if (all if kind is AllOf else any)(holds(term, time) for term in terms)]
             return repr([[time, *[each.get(time) for each in series]] for time in times])
 
-        readers = dict(enumerate(map(self.store.open_series, paths)))
+        readers = dict(enumerate(map(self.store.reads.open_series, paths)))
         skip_unmatched(readers, kind(terms))
         read = [
             dict(zip(*[each.tolist() for each in reader.next_batch(10**6)], strict=True)) for reader in readers.values()
@@ -197,7 +197,7 @@ def played(seed, steps=70):
     plant.fold()
     plant.ask()
     plant.check()
-    assert all(file.index.statistics_rows for file in plant.store.snapshot().files)
+    assert all(file.index.statistics_rows for file in plant.store.snapshots.take().files)
     TurningWorld.check_files_alone(plant)
     return plant.happened
 
@@ -235,7 +235,7 @@ def rows(device, times, shift=0):
 
 
 def fold(bench):
-    while (job := bench.store.begin_compaction(may_fold=True)) is not None:
+    while (job := bench.store.jobs.begin_compaction(may_fold=True)) is not None:
         job.run()
         job.finish()
 
@@ -277,7 +277,10 @@ def test_late_points_and_deletions_are_folded_into_their_partition_alone():
     fold(bench)
     after = files_of(bench)
     assert [(0, 127), (256, 383), (512, 639)] == [span for span in sorted(before)[:7] if before[span] != after[span]]
-    assert (307, ()) == (bench.store.value_at("root.sg.d.s", 300), bench.store.snapshot().manifest.deletions)
+    assert (307, ()) == (
+        bench.store.reads.value_at("root.sg.d.s", 300),
+        bench.store.snapshots.take().manifest.deletions,
+    )
 
 
 def test_expired_partitions_are_dropped_whole_and_nothing_is_written(decoded):
@@ -285,7 +288,7 @@ def test_expired_partitions_are_dropped_whole_and_nothing_is_written(decoded):
     before = files_of(bench)
     decoded.clear()
     bench.write(ExpirePlan("root.sg", 300))
-    assert bench.store.wants_flush(worth_bytes=1000)
+    assert bench.store.jobs.wants_flush(worth_bytes=1000)
     bench.flush()
     fold(bench)
     assert ({span: name for span, name in before.items() if span[0] >= 256}, []) == (files_of(bench), decoded)
@@ -308,7 +311,7 @@ def test_a_value_filter_decodes_only_the_parts_that_may_match_also_of_other_seri
     bench, test = loaded(), value_test(0, I, CompareOp.EQ, 300)
     decoded.clear()
     assert [(300, 300)] == read_all(bench.store, "root.sg.d.s", test.test)
-    readers = dict(enumerate(map(bench.store.open_series, ["root.sg.e.s", "root.sg.f.t"])))
+    readers = dict(enumerate(map(bench.store.reads.open_series, ["root.sg.e.s", "root.sg.f.t"])))
     skip_unmatched(readers, test)
     np.testing.assert_array_equal(readers[1].next_batch(1000)[0], np.arange(256, 384))
     assert {256} == set(decoded)
@@ -319,7 +322,7 @@ def test_the_last_point_needs_no_old_partition_even_if_that_has_the_newest_versi
     bench.write(rows("d", range(0, 800, 50)))
     bench.flush()
     decoded.clear()
-    assert (999, 999) == bench.store.last_point("root.sg.d.s", I, *EVER)
+    assert (999, 999) == bench.store.reads.last_point("root.sg.d.s", I, *EVER)
     assert 1 == len(decoded)
 
 
@@ -327,7 +330,7 @@ def test_files_get_statistics_only_once_the_format_allows_it():
     bench = loaded(FORMAT_3)
     assert not any(b"statistics" in data for data in bench.disk.files.values())
     expected = aggregated(bench.store, SERIES, set(PLAIN))
-    bench.store.use_format(FORMAT_4)
+    bench.store.files.use_format(FORMAT_4)
     fold(bench)
     assert all(b"statistics" in bench.disk.files[name] for name in bench.files if name.endswith(".parquet"))
     assert expected == aggregated(bench.store, SERIES, set(PLAIN))
@@ -340,7 +343,7 @@ def test_files_with_equal_rows_can_be_moved():
     for _ in range(2):
         bench.write(rows("d", range(5)))
         bench.flush()
-    bench.store.use_format(FORMAT_4)
+    bench.store.files.use_format(FORMAT_4)
     fold(bench)
-    content = bench.store.offer_move({"root.sg": None}).content
+    content = bench.store.snapshots.offer_move({"root.sg": None}).content
     assert 2 == len(MoveContent.decode(content.encode()).files)

@@ -219,7 +219,7 @@ def test_every_flipped_byte_of_the_hours_is_damage(bench_over):
         with pytest.raises(FileDamaged, match=path):
             daily_sums(bench)
         bench.disk.files[path][place] ^= 1
-    assert path == bench.store.damage.path
+    assert path == bench.store.health.damage.path
 
 
 @pytest.mark.parametrize(
@@ -239,7 +239,7 @@ def test_impossible_hours_with_right_checksums_are_damage(bench_over, monkeypatc
     bench = one_series(bench_over)
     with pytest.raises(FileDamaged, match="statistics"):
         daily_sums(bench)
-    assert bench.store.damage is not None
+    assert bench.store.health.damage is not None
 
 
 TRUE_TEXTS = Footer.texts
@@ -285,5 +285,5 @@ def test_an_impossible_footer_with_right_checksums_is_damage(bench_over, monkeyp
     without_proofs(monkeypatch.setattr)
     bench = one_series(bench_over)
     (path,) = bench.data_paths
-    assert path == bench.opened().damage.path
+    assert path == bench.opened().health.damage.path
     assert [path] == [damage.path for damage in damage_in(bench.disk, DIRECTORY)]

@@ -58,7 +58,7 @@ def test_only_the_kept_files_with_a_new_deletion_need_another_survey():
     absence.miss(DeletePlan(305, DEVICES[1], 300))
     leader, follower = absence.leader, absence.follower
     assert 0 == copy(Source(leader.store, leader.disk), follower.store, follower.disk)
-    assert [200] == [file.min_time for file in follower.store.data_files() if not file.is_surveyed]
+    assert [200] == [file.min_time for file in follower.store.files.data_files() if not file.is_surveyed]
 
 
 def test_a_kept_file_that_turns_out_damaged_meanwhile_waits_for_the_next_copy():
@@ -67,8 +67,10 @@ def test_a_kept_file_that_turns_out_damaged_meanwhile_waits_for_the_next_copy():
     leader, follower = absence.leader, absence.follower
     kept = files_of(follower)[0].directory_path
     source = Source(leader.store, leader.disk)
-    copy(source, follower.store, follower.disk, before_install=lambda: follower.store.note_damage(kept, "a test"))
-    assert (leader.store.covered, {kept}) == (follower.store.covered, follower.store.damaged_paths)
+    copy(
+        source, follower.store, follower.disk, before_install=lambda: follower.store.health.note_damage(kept, "a test")
+    )
+    assert (leader.store.covered, {kept}) == (follower.store.covered, follower.store.health.damaged_paths)
     assert [0, 1] == absence.catch_up()
 
 
@@ -93,7 +95,7 @@ def test_a_fetched_file_that_decays_later_can_be_fetched_once_more():
     follower = absence.follower
     fetched = files_of(follower)[-1]
     follower.disk.write_durably(follower.data_paths[-1], b"decayed")
-    follower.store.note_damage(fetched.directory_path, "a test")
+    follower.store.health.note_damage(fetched.directory_path, "a test")
     absence.catch_up()
     assert fetched.digest == files_of(follower)[-1].digest
     assert fetched.name != files_of(follower)[-1].name

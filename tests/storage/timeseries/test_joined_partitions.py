@@ -35,17 +35,17 @@ def plant():
         for plc in PLCS:
             write_rows(bench, plc, range(first, last + 1), f"{plc}_v")
         bench.flush()
-        files = tuple(file for file in bench.store.data_files() if file.min_time == first)
+        files = tuple(file for file in bench.store.files.data_files() if file.min_time == first)
         partitions.append(Partition(first, last, files, PartitionState.JOINED))
     joined = FileSet(SETTINGS).with_partitions((), partitions)
-    save_catalog(bench.disk, DIRECTORY, bench.store._catalog.with_files("root.sg", joined))
+    save_catalog(bench.disk, DIRECTORY, bench.store.files.catalog.with_files("root.sg", joined))
     bench.settings = SETTINGS
     bench.reopen()
     return bench
 
 
 def spans_of(bench):
-    return sorted((file.min_time, file.max_time) for file in bench.store._catalog.files)
+    return sorted((file.min_time, file.max_time) for file in bench.store.files.catalog.files)
 
 
 def states_of(bench):
@@ -77,7 +77,7 @@ def test_a_late_point_rewrites_only_its_own_kind():
     before = set(bench.data_paths)
     bench.write(tablet("root.sg.plc0", {"plc0_v": (DataType.INT64, [-1])}, [20]))
     bench.flush()
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     settle(bench)
     assert dict(read_all(bench.store, "root.sg.plc0.plc0_v"))[20] == -1
     assert 1 == len(before - set(bench.data_paths))
@@ -99,7 +99,7 @@ def test_files_of_different_kinds_are_merged_together_if_they_share_a_device():
     # Only a partition that is too large is merged kind by kind.
     bench.settings = replace(bench.settings, partition_cells=2, compact_at_tiers=2)
     bench.reopen()
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     settle(bench)
     assert [(0, 2), (1, 3)] == read_all(bench.store, "root.sg.plc0.v")
     assert len(bench.data_paths) < 3
@@ -117,7 +117,7 @@ def test_joined_files_are_not_divided_again(way):
             staged = {file.directory_path: f"staged/{file.file.name}" for file in snapshot.files}
             for file in snapshot.files:
                 bench.disk.write_durably(staged[file.directory_path], source.disk.read(file.path))
-            bench.store.install(snapshot, staged)
+            bench.store.jobs.install(snapshot, staged)
     settle(bench)
     assert (JOINED, 3) == (spans_of(bench), len(states_of(bench)))
     assert_whole(bench)

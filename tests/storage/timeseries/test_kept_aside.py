@@ -57,7 +57,7 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
     absence.miss(day(3))
     absence.miss(day(missed_day, value=2))
     copy(Source(absence.leader.store, absence.leader.disk), follower.store, follower.disk)
-    assert [value, 2] == [follower.store.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
+    assert [value, 2] == [follower.store.reads.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
     assert (missed_day == 3) == follower.disk.exists(UNDECIDED_DIRECTORY)
 
 
@@ -65,7 +65,7 @@ def test_a_replica_does_not_keep_a_side_that_is_damaged():
     absence = Absence(disk=SimDisk(Random(1)))
     store = absence.follower.store
     store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
-    store.note_damage(files_of(absence.follower)[1].directory_path, "a test")
+    store.health.note_damage(files_of(absence.follower)[1].directory_path, "a test")
     absence.miss(day(6))
     assert [2, 3, 6] == absence.catch_up()
 
@@ -160,7 +160,7 @@ def test_a_disputed_file_that_is_damaged_is_kept_once_as_it_is(has_links, is_not
     follower, disk = absence.follower, absence.follower.disk
     content = decay(disk, path)
     if is_noticed:
-        follower.store.note_damage(path.removeprefix(f"{DIRECTORY}/"), "a flipped bit")
+        follower.store.health.note_damage(path.removeprefix(f"{DIRECTORY}/"), "a flipped bit")
     source = Source(absence.leader.store, absence.leader.disk)
     with pytest.raises(OutcomeUnknown):
         copy(source, follower.store, disk, before_install=Mock(side_effect=OutcomeUnknown("no install")))

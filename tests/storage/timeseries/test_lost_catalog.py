@@ -95,8 +95,8 @@ def test_points_whose_deletion_is_lost_do_not_return(is_remembered):
     replicas.write(DeletePlan(105, DEVICES[1]))
     rewrite_all(replicas.leader)
     if not is_remembered:
-        catalog = replicas.leader.store._catalog
-        replicas.leader.store._catalog = replace(catalog, root=replace(catalog.root, recent_deletions=()))
+        catalog = replicas.leader.store.files.catalog
+        replicas.leader.store.files.catalog = replace(catalog, root=replace(catalog.root, recent_deletions=()))
     replicas.lose_catalog()
     assert is_remembered == ([] == replicas.repair())
 

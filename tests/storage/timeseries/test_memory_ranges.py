@@ -32,4 +32,4 @@ def test_a_range_has_the_latest_values_and_no_deleted_ones(bench, later_times):
     write(bench, later_times, 2)
     bench.write(DeletePlan(201, SERIES, 201))
     assert [(199, 1), (200, 2), (202, 2)] == read_all(bench.store, SERIES, within(199, 202))
-    assert (200, 2) == bench.store.last_point(SERIES, I, 0, 201)
+    assert (200, 2) == bench.store.reads.last_point(SERIES, I, 0, 201)

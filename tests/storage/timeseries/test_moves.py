@@ -60,10 +60,10 @@ class Side:
         step(self.store, self.last)
 
     def flush(self) -> None:
-        self.finish(self.store.begin_flush(self.last, b""))
+        self.finish(self.store.jobs.begin_flush(self.last, b""))
 
     def compact(self) -> bool:
-        job = self.store.begin_compaction()
+        job = self.store.jobs.begin_compaction()
         if job is not None:
             self.finish(job)
         return job is not None
@@ -84,8 +84,8 @@ class Side:
                     self.store.apply(EntryId(1, index), entry)
 
     def check(self) -> None:
-        assert sorted(self.model.databases) == self.store.databases()
-        assert sorted(self.model.types) == [schema.path for schema in self.store.series("root")]
+        assert sorted(self.model.databases) == self.store.schema.databases()
+        assert sorted(self.model.types) == [schema.path for schema in self.store.schema.series("root")]
         for path, points in self.model.points.items():
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path)), path
 
@@ -114,8 +114,8 @@ class Side:
         }
 
     def named(self) -> set[str]:
-        snapshot = self.store.snapshot()
-        self.store.release(snapshot)
+        snapshot = self.store.snapshots.take()
+        self.store.snapshots.release(snapshot)
         return {file.directory_path for file in snapshot.files}
 
 
@@ -128,7 +128,7 @@ def copy(staging: Any, file: Any, data: bytes, piece: int = 1 << 20) -> None:
 
 def pull(source: Side, target: Side, content: MoveContent, piece: int = 1 << 20) -> int:
     """Bring the files of a content over, in pieces; returns how many bytes that took."""
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     staging.begin(content)
     pulled = 0
     while files := staging.missing(content):
@@ -156,8 +156,8 @@ def ending(store: GroupStore, entry_id: EntryId) -> None:
 def offered(source: Side, *paths: str) -> MoveContent:
     """What a source gives behind the fence; as it is read by the target, and let go of at once."""
     source.flush()
-    offer = source.store.offer_move(dict.fromkeys(paths))
-    source.store.release(offer.snapshot)
+    offer = source.store.snapshots.offer_move(dict.fromkeys(paths))
+    source.store.snapshots.release(offer.snapshot)
     assert offer.content == MoveContent.decode(offer.content.encode())
     return offer.content
 
@@ -194,7 +194,7 @@ def target() -> Side:
 def test_what_moves_is_at_the_target_as_it_was_behind_the_fence(source: Side, target: Side) -> None:
     content = offered(source, "root.a", "root.b")
     pull(source, target, content)
-    target.store.prepare_move(MOVE, content)
+    target.store.moves.prepare(MOVE, content)
     target.enter(installing(content))
     target.receive(source.model, content.paths)
     for _ in range(2):
@@ -206,7 +206,7 @@ def test_what_moves_is_at_the_target_as_it_was_behind_the_fence(source: Side, ta
     target.check()
     assert target.store.covered == target.last
     assert ["root.own.d.s", "root.a.d.t", "root.a.d.s", "root.b.d.s"] == [
-        schema.path for schema in target.store.series("root", in_creation_order=True)
+        schema.path for schema in target.store.schema.series("root", in_creation_order=True)
     ]
 
 
@@ -277,14 +277,14 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
     source: Side, target: Side
 ) -> None:
     content = offered(source, "root.a")
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     staging.begin(content)
     file = content.files[0]
     data = source.disk.read(f"{source.directory}/{file.directory_path}")
     staging.disk.append(staging.path_of(file) + PART_SUFFIX).write(data[:100])
     target.disk.durable = {path: bytes(found) for path, found in target.disk.files.items()}
     target.restart()
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     assert (100, content) == (pulled_bytes(staging.disk, staging.path_of(file)), staging.content())
     with pytest.raises(MalformedInput, match="checksums"):
         copy(staging, file, data[:100] + b"x" + data[101:])
@@ -295,19 +295,19 @@ def test_a_file_is_pulled_further_behind_a_restart_and_a_damaged_part_from_its_b
 
 def test_the_files_on_offer_outlive_compactions_and_the_release_until_the_offer_ends(source: Side) -> None:
     source.flush()
-    offer = source.store.offer_move({"root.a": None, "root.b": None})
-    reader = source.store.open_series("root.a.d.s")
+    offer = source.store.snapshots.offer_move({"root.a": None, "root.b": None})
+    reader = source.store.reads.open_series("root.a.d.s")
     expected = comparable(sorted(source.model.points["root.a.d.s"].items()))
     source.enter(releasing(offer.content.paths))
     source.lose(offer.content.paths)
-    assert source.store.wants_flush()
+    assert source.store.jobs.wants_flush()
     source.flush()
     assert all(source.disk.exists(file.path) for file in offer.snapshot.files)
-    source.store.release(offer.snapshot)
+    source.store.snapshots.release(offer.snapshot)
     times, values = reader.next_batch(1000)
     assert expected == comparable(list(zip(times.tolist(), values.tolist(), strict=True)))
     reader.close()
-    source.store.release(source.store.snapshot())
+    source.store.snapshots.release(source.store.snapshots.take())
     assert source.files() == source.named() == {path for path in source.files() if path.startswith("root.stays")}
     source.check()
     source.restart()
@@ -323,9 +323,9 @@ def test_a_move_that_is_aborted_leaves_nothing_behind(source: Side, target: Side
     target.check()
     target.restart()
     target.check()
-    assert target.store.wants_flush()
+    assert target.store.jobs.wants_flush()
     target.flush()
-    assert [] == target.store.staged_moves()
+    assert [] == target.store.moves.staged()
     assert target.files() == target.named()
     target.restart()
     target.check()
@@ -387,13 +387,13 @@ def test_a_database_may_come_back(source: Side, target: Side) -> None:
 def test_behind_the_fence_only_the_last_files_are_read(source: Side, target: Side, monkeypatch) -> None:
     bulk = offered(source, "root.a", "root.b")
     pull(source, target, bulk)
-    target.store.prepare_move(MOVE, bulk)
+    target.store.moves.prepare(MOVE, bulk)
     source.write(create("root.a.late.s", I), InsertPlan(900, "root.a.late", ("s",), ("5",)))
     content = offered(source, "root.a", "root.b")
     pull(source, target, content)
     read, verify_file = [], store_moves.verify_file
     monkeypatch.setattr(store_moves, "verify_file", lambda *args: read.append(args[2].digest) or verify_file(*args))
-    target.store.prepare_move(MOVE, content)
+    target.store.moves.prepare(MOVE, content)
     target.enter(installing(content))
     assert len(bulk.files) > len(read) > 0
     assert sorted({file.digest for file in content.files} - {file.digest for file in bulk.files}) == sorted(read)
@@ -403,10 +403,10 @@ def test_behind_the_fence_only_the_last_files_are_read(source: Side, target: Sid
 def test_sealed_files_outlast_a_restart_and_end_with_their_move(source: Side, target: Side) -> None:
     content = offered(source, "root.a")
     pull(source, target, content)
-    assert target.store.staging(MOVE).sealed() is None
-    target.store.staging(MOVE).seal(content)
+    assert target.store.moves.staging(MOVE).sealed() is None
+    target.store.moves.staging(MOVE).seal(content)
     target.restart()
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     assert content == content.without_files().with_files_of(staging.sealed())
     target.disk.files[staging.sealed_path][20] ^= 1
     assert staging.sealed() is None
@@ -428,7 +428,7 @@ def bulk_and_rest(source: Side, target: Side) -> tuple[MoveContent, MoveContent]
 
 def test_a_seal_names_only_the_files_that_the_bulk_lacks(source: Side, target: Side) -> None:
     bulk, rest = bulk_and_rest(source, target)
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     staging.begin(rest, is_urgent=True)
     staging.seal(rest)
     assert (bulk, rest) == (staging.content(), staging.sealed())
@@ -437,7 +437,7 @@ def test_a_seal_names_only_the_files_that_the_bulk_lacks(source: Side, target: S
 
 def test_a_bulk_after_the_seal_leaves_the_sealed_files_as_they_are(source: Side, target: Side) -> None:
     _, rest = bulk_and_rest(source, target)
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     staging.seal(rest)
     staging.begin(offered(source, "root.a"))
     assert rest == staging.sealed()
@@ -445,7 +445,7 @@ def test_a_bulk_after_the_seal_leaves_the_sealed_files_as_they_are(source: Side,
 
 def test_a_seal_counts_only_with_its_own_record(source: Side, target: Side) -> None:
     bulk, rest = bulk_and_rest(source, target)
-    staging = target.store.staging(MOVE)
+    staging = target.store.moves.staging(MOVE)
     staging.seal(rest)
     first, second = bulk.databases
     other = replace(bulk, databases=(replace(first, files=first.files[::-1]), second))
@@ -470,11 +470,11 @@ def test_what_is_not_what_the_source_held_is_refused(source: Side, target: Side)
     wide = DeletePlan(1, "root")
     broad = MoveContent(content.covered, content.databases, (replaced_path(content, wide.path),))
     with pytest.raises(MalformedInput, match="a deletion of root in a move of root.a"):
-        target.store.staging(MOVE).begin(broad)
-    path = target.store.staging(MOVE).path_of(content.files[0])
+        target.store.moves.staging(MOVE).begin(broad)
+    path = target.store.moves.staging(MOVE).path_of(content.files[0])
     target.disk.files[path][20] ^= 1
     with pytest.raises(Corruption, match="move-7-"):
-        target.store.prepare_move(MOVE, content)
+        target.store.moves.prepare(MOVE, content)
     target.disk.remove(path)
     target.restart()
     with pytest.raises(Corruption, match="missing"):
@@ -499,7 +499,7 @@ def test_random_histories_on_both_sides_move_as_they_are(seed: int) -> None:
         live(source, random, ("root.a", "root.b"), steps=10)
     content = offered(source, "root.a", "root.b")
     pull(source, target, content)
-    flush = target.store.begin_flush(target.last, b"") if random.random() < 0.5 else None
+    flush = target.store.jobs.begin_flush(target.last, b"") if random.random() < 0.5 else None
     target.enter(installing(content))
     target.receive(source.model, content.paths)
     if flush is not None:
@@ -593,7 +593,7 @@ def test_a_power_cut_at_any_step_of_a_move_leaves_what_the_log_says(source: Side
         disk.crash()
         side.restart()
         side.check()
-        assert [] == side.store.staged_moves()
+        assert [] == side.store.moves.staged()
         assert side.files() == side.named()
     assert at > 60
 
@@ -611,7 +611,7 @@ def test_a_damaged_file_that_came_by_a_move_is_not_compacted_again_and_again() -
     target.write(DeletePlan(7, "root.a.d.s"))
     target.flush()
     (path,) = target.named()
-    target.store.note_damage(path, "a bad sector")
+    target.store.health.note_damage(path, "a bad sector")
     assert not target.compact()
 
 
@@ -625,4 +625,4 @@ def test_the_record_of_a_lost_file_moves_with_its_database(source: Side) -> None
     target.store.install_move(target.last, MOVE, content)
     target.flush()
     target.restart()
-    assert [lost.digest] == [loss.id for loss in target.store.losses_of("root.a")]
+    assert [lost.digest] == [loss.id for loss in target.store.reads.losses_of("root.a")]

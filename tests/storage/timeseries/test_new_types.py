@@ -114,7 +114,7 @@ def test_a_merge_fails_rather_than_drop_a_point_that_no_deletion_hides(deleted, 
     files = bench.files
     compact_all(bench)
     assert files == bench.files
-    assert [True, True] == [reason in job.reason for job in bench.store.failed_jobs.by_input.values()]
+    assert [True, True] == [reason in job.reason for job in bench.store.health.failed_jobs.by_input.values()]
 
 
 def test_a_failed_merge_is_repeated_after_growing_pauses():
@@ -122,10 +122,10 @@ def test_a_failed_merge_is_repeated_after_growing_pauses():
     compact_all(bench)
     repeated_at_ms = []
     for now_ms in range(0, 10 * FIRST_PAUSE_MS, FIRST_PAUSE_MS // 2):
-        bench.store.failed_jobs.advance(now_ms)
+        bench.store.health.failed_jobs.advance(now_ms)
         if attempt(bench):
             repeated_at_ms.append(now_ms)
-            bench.store.failed_jobs.advance(now_ms)
+            bench.store.health.failed_jobs.advance(now_ms)
     assert [FIRST_PAUSE_MS, 3 * FIRST_PAUSE_MS, 7 * FIRST_PAUSE_MS] == repeated_at_ms
 
 
@@ -137,10 +137,10 @@ def test_newer_files_are_merged_during_the_pause_and_a_success_ends_the_failure(
     write_hour(bench, 3, DataType.BOOLEAN)
     compact_all(bench)
     assert 3 == len(bench.indexes)
-    bench.store.failed_jobs.advance(0)
-    assert bench.store.failed_jobs.advance(FIRST_PAUSE_MS)
+    bench.store.health.failed_jobs.advance(0)
+    assert bench.store.health.failed_jobs.advance(FIRST_PAUSE_MS)
     compact_all(bench)
-    assert not bench.store.failed_jobs
+    assert not bench.store.health.failed_jobs
     assert points_of([1, 2, 3]) == read_all(bench.store, RUNNING)
 
 
@@ -148,9 +148,9 @@ def test_a_failure_is_forgotten_if_nothing_repeats_the_job():
     bench = with_deletion_of(4, 4)
     compact_all(bench)
     for now_ms in (0, FIRST_PAUSE_MS, FIRST_PAUSE_MS + FORGOTTEN_AFTER_MS):
-        assert bench.store.failed_jobs
-        bench.store.failed_jobs.advance(now_ms)
-    assert not bench.store.failed_jobs
+        assert bench.store.health.failed_jobs
+        bench.store.health.failed_jobs.advance(now_ms)
+    assert not bench.store.health.failed_jobs
 
 
 def test_a_damaged_schema_file_only_puts_the_merge_off():
@@ -158,10 +158,10 @@ def test_a_damaged_schema_file_only_puts_the_merge_off():
     (schema,) = set(bench.disk.files) - bench.files
     bench.disk.write_durably(schema, b"damaged")
     compact_all(bench)
-    assert 2 == len(list(bench.store.data_files()))
+    assert 2 == len(list(bench.store.files.data_files()))
     bench.flush()
-    bench.store.failed_jobs.advance(0)
-    bench.store.failed_jobs.advance(FIRST_PAUSE_MS)
+    bench.store.health.failed_jobs.advance(0)
+    bench.store.health.failed_jobs.advance(FIRST_PAUSE_MS)
     compact_all(bench)
     assert 1 == len(bench.indexes)
 

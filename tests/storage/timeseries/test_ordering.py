@@ -154,7 +154,7 @@ def test_a_disputed_damaged_or_expiring_span_is_left_out(obstacle):
     if obstacle == "dispute":
         bench.store.history.disputes.add("root.sg", [MarkedSpan(5, 5)])
     elif obstacle == "damage":
-        bench.store.note_damage(next(bench.store.data_files()).directory_path, "a bad sector")
+        bench.store.health.note_damage(next(bench.store.files.data_files()).directory_path, "a bad sector")
     else:
         bench.write(ExpirePlan("root.sg", 1))
     order(bench)
@@ -165,12 +165,12 @@ def test_history_of_earlier_releases_needs_the_format_the_statement_and_its_chec
     bench = pumps(format=FORMAT_9)
     assert 0 == order(bench)
     bench.reopen()
-    bench.store.use_format(NEWEST_FORMAT)
+    bench.store.files.use_format(NEWEST_FORMAT)
     assert 0 == order(bench)
     periods, checksums = periods_with_checksums(bench)
     for period in periods:
         checksums.computed(period)
-    assert None is bench.store.plan_ordering("root.sg", OrderingLimits(), takes_earlier_releases=False)
+    assert None is bench.store.ordering.plan("root.sg", OrderingLimits(), takes_earlier_releases=False)
     assert 2 == order(bench)
 
 
@@ -188,7 +188,7 @@ def test_a_file_that_crosses_the_border_of_a_span_is_split_first(monkeypatch):
         bench.flush()
     before = all_points(bench)
     assert 3 == order(bench)
-    assert all(file.is_tile or file.min_time >= 32 for file in bench.store.data_files())
+    assert all(file.is_tile or file.min_time >= 32 for file in bench.store.files.data_files())
     assert before == all_points(bench)
 
 
@@ -199,7 +199,7 @@ def late_points(bench):
     for value in range(5):
         overwrite(bench, "pump1", 20, -value)
         bench.flush()
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
 
 
 def deletion_and_new_point(bench):
@@ -230,11 +230,11 @@ def new_database(bench):
 
 def install_that_keeps_all_files(bench):
     with bench.store_snapshot() as snapshot:
-        bench.store.install(snapshot, {})
+        bench.store.jobs.install(snapshot, {})
 
 
 def stop(bench):
-    bench.store.stop_ordering()
+    bench.store.ordering.stop()
 
 
 @pytest.mark.parametrize("is_written", [False, True])
@@ -262,14 +262,14 @@ def test_what_happens_meanwhile_counts(event, is_switched, is_written):
     expected = all_points(bench)
     if not is_written:
         run(job)
-    if switch := bench.store.begin_switch():
+    if switch := bench.store.ordering.begin_switch():
         run(switch)
     assert expected == all_points(bench)
     assert is_switched == bool(tiles_of(bench))
-    assert not bench.store.is_ordering and not bench.store._place.health.damaged
+    assert not bench.store.ordering.is_running and not bench.store.files.place.health.damaged
     assert not unnamed_files(bench)
     bench.reopen()
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     order(bench)
     assert expected == all_points(bench)
 
@@ -297,7 +297,7 @@ def test_a_late_point_rewrites_only_its_own_tile_at_the_next_sweep():
     bench.flush()
     expected = all_points(bench)
     assert 0 == order(bench)
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     assert 1 == order(bench)
     assert 1 == len(before - set(bench.data_paths)) == len(set(bench.data_paths) - before)
     assert expected == all_points(bench)
@@ -313,11 +313,11 @@ def test_a_job_for_some_late_files_lifts_no_old_point_over_the_others(most_bytes
         overwrite(bench, pump, time, -value)
         bench.flush()
     expected = all_points(bench)
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     assert order(bench, most_bytes=most_bytes)
     bench.flush()
     bench.reopen()
-    assert all(file.is_tile or file.min_time >= 32 for file in bench.store.data_files())
+    assert all(file.is_tile or file.min_time >= 32 for file in bench.store.files.data_files())
     assert expected == all_points(bench)
 
 
@@ -343,7 +343,7 @@ def test_a_late_row_leaves_a_sparse_device_in_its_bands():
     order(bench)
     bench.write(tablet("root.sg.plc", dict.fromkeys(TAGS, (DataType.INT64, [-1])), [8]))
     bench.flush()
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     assert 1 == order(bench)
     assert 2 * [(tag, tag) for tag in TAGS] == [file.series[2:] for file in tiles_of(bench)]
 
@@ -376,7 +376,7 @@ def test_a_split_by_bucket_gives_tiles():
     bench = pumps(tile_cells=64)
     order(bench)
     before = all_points(bench)
-    bench.store.use_splits({"root.sg": tuple(int(each == bucket_of("root.sg.pump0")) for each in range(BUCKETS))})
+    bench.store.files.use_splits({"root.sg": tuple(int(each == bucket_of("root.sg.pump0")) for each in range(BUCKETS))})
     settle(bench)
     assert 2 * ["root.sg.pump1", "root.sg.pump0"] == [file.series.first_device for file in tiles_of(bench)]
     assert before == all_points(bench)
@@ -385,7 +385,7 @@ def test_a_split_by_bucket_gives_tiles():
 def test_tiles_of_another_replica_join_the_partitions_that_they_cross():
     source = pumps()
     order(source)
-    own = [replace(file, name=f"own-{file.name}") for file in pumps().store.data_files()]
+    own = [replace(file, name=f"own-{file.name}") for file in pumps().store.files.data_files()]
     files = FileSet.of(own, SETTINGS).replaced((), tiles_of(source))
     assert [(0, 15), (16, 31), (32, 35)] == [partition.span for partition in files.partitions()]
     assert len(own) + 8 == len(list(files))
@@ -394,7 +394,7 @@ def test_tiles_of_another_replica_join_the_partitions_that_they_cross():
 def test_a_plain_manifest_and_the_footers_give_the_same_ranges():
     bench = pumps()
     order(bench)
-    files = list(bench.store.data_files())
+    files = list(bench.store.files.data_files())
     with bench.store_snapshot() as snapshot:
         assert set(files) == set(Manifest.decode(snapshot.encode()).files)
     assert files == [describe_file(bench.disk, DIRECTORY, file.directory_path).file for file in files]
@@ -405,7 +405,7 @@ def test_a_plain_manifest_and_the_footers_give_the_same_ranges():
 
 def test_a_file_with_a_wrong_range_is_not_usable():
     bench = pumps()
-    file = next(bench.store.data_files())
+    file = next(bench.store.files.data_files())
     wrong = replace(file, series=file.series._replace(last_device="root.sg.pump2"))
     with pytest.raises(Miswritten, match="another range of series") as raised:
         check_whole(bench.disk, DIRECTORY, wrong)
@@ -427,5 +427,5 @@ def test_a_span_that_fails_its_proof_stays_and_is_paused(module, name, fault, me
     assert not unnamed_files(bench)
     order(bench)
     assert [(0, 15)] == times_of_tiles(bench)
-    assert bench.store.failed_jobs.compaction is not None
+    assert bench.store.health.failed_jobs.compaction is not None
     assert before == all_points(bench)

@@ -10,7 +10,7 @@ def order_late_points(bench, names, times):
         bench.write(tablet(f"root.sg.{pump}", dict.fromkeys(names, (DataType.INT64, times)), times))
     bench.flush()
     expected = all_points(bench)
-    bench.store.begin_sweep()
+    bench.store.jobs.begin_sweep()
     assert order(bench)
     assert expected == all_points(bench)
 

@@ -61,7 +61,7 @@ def test_a_start_notes_a_missing_old_file_and_keeps_it_if_it_was_only_renamed(re
     other = oldest.replace(renamed, f"{renamed}.old")
     bench.disk.rename(oldest, other)
     bench.reopen()
-    assert oldest == bench.store.damage.path
+    assert oldest == bench.store.health.damage.path
     assert bench.disk.exists(f"damaged/{other}")
 
 
@@ -70,10 +70,10 @@ def test_the_damaged_footer_of_an_old_file_is_found_when_it_is_first_read():
     oldest = bench.data_paths[0]
     bench.disk.files[oldest][-20] ^= 1
     bench.reopen()
-    assert bench.store.damage is None
+    assert bench.store.health.damage is None
     with pytest.raises(FileDamaged):
         times_of(bench, "a.v")
-    assert oldest == bench.store.damage.path
+    assert oldest == bench.store.health.damage.path
 
 
 def test_a_survey_notes_a_damaged_file_and_ends():
@@ -81,18 +81,18 @@ def test_a_survey_notes_a_damaged_file_and_ends():
     oldest = bench.data_paths[0]
     bench.disk.files[oldest][-20] ^= 1
     settle(bench)
-    assert oldest == bench.store.damage.path
+    assert oldest == bench.store.health.damage.path
 
 
 def test_a_running_store_writes_a_damaged_page_again():
     bench = aged(PARTITIONS)
     bench.disk.files[pages_of(bench)[0]][0] ^= 1
-    for check in bench.store.catalog_checks():
+    for check in bench.store.health.catalog_checks():
         try:
             check()
         except Corruption as damage:
-            bench.store.note_catalog_damage(damage)
-    assert bench.store.wants_flush(worth_bytes=0)
+            bench.store.health.note_catalog_damage(damage)
+    assert bench.store.jobs.wants_flush(worth_bytes=0)
     bench.flush()
     bench.reopen()
     assert ALL_TIMES == times_of(bench, "a.v")
@@ -101,7 +101,7 @@ def test_a_running_store_writes_a_damaged_page_again():
 def test_a_reader_keeps_only_the_files_of_its_own_state():
     bench = aged(PARTITIONS, compacted_max_cells=4 * ROWS)
     oldest = bench.data_paths[0]
-    reader = bench.store.open_series("root.sg.a.v")
+    reader = bench.store.reads.open_series("root.sg.a.v")
     write_rows(bench, "a", range(ROWS))
     bench.flush()
     late = bench.data_paths[-1]
@@ -116,8 +116,8 @@ def test_a_reader_keeps_only_the_files_of_its_own_state():
 def test_a_crash_at_any_step_of_the_first_catalog_loses_nothing():
     for step in range(1_000):
         bench = aged(PARTITIONS, FORMAT_8)
-        bench.store.use_format(NEWEST_FORMAT)
-        job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+        bench.store.files.use_format(NEWEST_FORMAT)
+        job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
         bench.disk.crash_in = step
         has_ended = False
         with suppress(Crash):
@@ -128,7 +128,7 @@ def test_a_crash_at_any_step_of_the_first_catalog_loses_nothing():
         bench.disk = bench.disk.after_crash()
         bench.reopen()
         assert ALL_TIMES == times_of(bench, "a.v")
-        assert len(bench.store._catalog.page_files) == len(pages_of(bench))
+        assert len(bench.store.files.catalog.page_files) == len(pages_of(bench))
         if has_ended:
             break
     assert (True, True) == (has_ended, step > 4)

@@ -53,11 +53,11 @@ def test_a_reader_pins_the_state_that_it_reads_while_compaction_chooses(bench, m
     make_view = state.DatabaseView
 
     def choose_meanwhile(*fields):
-        assert bench.store.begin_compaction() is None
+        assert bench.store.jobs.begin_compaction() is None
         return make_view(*fields)
 
     monkeypatch.setattr(state, "DatabaseView", choose_meanwhile)
-    (reader,) = bench.store.open_devices(["root.sg.d"], 1)
+    (reader,) = bench.store.reads.open_devices(["root.sg.d"], 1)
     drop_the_row(bench)
     assert bench.disk.exists(path)
     reader.close()
@@ -67,7 +67,7 @@ def test_a_reader_pins_the_state_that_it_reads_while_compaction_chooses(bench, m
 def test_a_reader_of_a_dropped_store_removes_no_file_of_the_next_one(bench):
     flush_one_row(bench)
     paths = bench.data_paths
-    reader = bench.store.open_series("root.sg.d.v")
+    reader = bench.store.reads.open_series("root.sg.d.v")
     drop_the_row(bench)
     bench.store.drop()
     bench.reopen()

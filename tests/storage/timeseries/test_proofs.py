@@ -131,19 +131,19 @@ def test_a_faulty_job_changes_nothing_and_a_sound_one_then_succeeds(pump, monkey
         with pytest.raises(JobFailed):
             job(pump)
     assert (content, files, covered) == (content_hash(pump.store), pump.files, pump.store.covered)
-    assert pump.store.failed_jobs
-    assert pump.store.damage is None
+    assert pump.store.health.failed_jobs
+    assert pump.store.health.damage is None
 
-    pump.store.failed_jobs.advance(0)
-    pump.store.failed_jobs.advance(60_000)
+    pump.store.health.failed_jobs.advance(0)
+    pump.store.health.failed_jobs.advance(60_000)
     job(pump)
-    assert not pump.store.failed_jobs
+    assert not pump.store.health.failed_jobs
     assert content == content_hash(pump.store) == content_hash(pump.opened())
     assert 1 == len(pump.indexes)
 
 
 def fail_flush(bench, monkeypatch, meanwhile):
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     bench.write(*meanwhile)
     with monkeypatch.context() as planted:
         dropped_last_row(planted.setattr, always)
@@ -159,13 +159,13 @@ def test_what_was_applied_during_a_failed_flush_counts_as_later(pump, monkeypatc
     pump.write(InsertPlan(4, PUMP, ("flow",), ("4.5",)))
     meanwhile = [DeletePlan(1, PUMP, 1), tablet(PUMP, {"flow": (D, [0, 0])}, [3, 5]), create(f"{PUMP}.during", D)]
     fail_flush(pump, monkeypatch, meanwhile)
-    assert pump.store.wants_flush()
+    assert pump.store.jobs.wants_flush()
     pump.flush()
     assert 0 == pump.store.memory_bytes
     pump.reopen()
     assert [(2, 2.5), (3, 0), (4, 4.5), (5, 0)] == read_all(pump.store, f"{PUMP}.flow")
-    assert 4 == len(pump.store.series(PUMP))
-    assert [2] == [file.min_time for file in pump.store.data_files()]
+    assert 4 == len(pump.store.schema.series(PUMP))
+    assert [2] == [file.min_time for file in pump.store.files.data_files()]
 
 
 def test_a_failed_flush_brings_no_dropped_database_back(pump, monkeypatch):
@@ -181,14 +181,14 @@ def merge_around_the_middle_file(bench, middle_times):
     for times, offset in (([1, 3], 0.5), (middle_times, 0.25), ([7, 8], 0.5)):
         write(bench, times, offset)
         bench.flush()
-    oldest, _, newest = sorted(bench.store.data_files(), key=lambda file: file.version)
-    run(bench.store._begin_chosen(Choice("root.sg", (oldest, newest), 2), lambda size: False))
+    oldest, _, newest = sorted(bench.store.files.data_files(), key=lambda file: file.version)
+    run(bench.store.jobs._begin_chosen(Choice("root.sg", (oldest, newest), 2), lambda size: False))
 
 
 def test_a_merge_may_not_overtake_a_file_that_has_replaced_one_of_its_points(pump):
     with pytest.raises(JobFailed, match="would change which points of"):
         merge_around_the_middle_file(pump, [2, 3])
-    assert 3.25 == pump.store.value_at(f"{PUMP}.flow", 3)
+    assert 3.25 == pump.store.reads.value_at(f"{PUMP}.flow", 3)
 
 
 def test_a_merge_may_overtake_a_file_with_other_times(pump):
@@ -208,7 +208,7 @@ def test_a_device_that_several_deletions_empty_is_no_failure_and_ends_no_merge(p
     pump.flush()
     assert pump.compact()
     assert valve == read_all(pump.opened(), "root.sg.valve.flow")
-    assert len(valve) == sum(file.rows for file in pump.store.data_files())
+    assert len(valve) == sum(file.rows for file in pump.store.files.data_files())
 
 
 def test_overwrites_and_deletions_during_a_merge_neither_fail_it_nor_get_lost(pump):
@@ -216,7 +216,7 @@ def test_overwrites_and_deletions_during_a_merge_neither_fail_it_nor_get_lost(pu
     for times in ([1, 2], [2, 3]):
         write(pump, times)
         pump.flush()
-    merge = pump.store.begin_compaction()
+    merge = pump.store.jobs.begin_compaction()
     pump.write(DeletePlan(2, PUMP))
     write(pump, [2], 0.25)
     run(merge)

@@ -61,16 +61,16 @@ def test_a_store_that_is_made_again_reads_nothing_of_the_dropped_one(bench, cach
 
 def test_a_file_that_is_read_during_the_drop_is_closed_afterwards(bench, caches):
     open_and_fill(bench, caches, [1])
-    (file,) = bench.store.data_files()
-    with bench.store._access.opened.borrow(file.directory_path, lambda: None, tuple):
+    (file,) = bench.store.files.data_files()
+    with bench.store.files.access.opened.borrow(file.directory_path, lambda: None, tuple):
         bench.store.drop()
     assert not caches.idle_files._files
 
 
 def test_a_first_read_verifies_and_parses_the_footer_once(bench, caches):
     open_and_fill(bench, caches, [1, 2])
-    (file,) = bench.store.data_files()
-    bench.store._access.indexes.forget(file.directory_path)
+    (file,) = bench.store.files.data_files()
+    bench.store.files.access.indexes.forget(file.directory_path)
     with (
         patch.object(reader, "verify_footer", wraps=reader.verify_footer) as verify,
         patch.object(opened_files, "OpenedFile", wraps=opened_files.OpenedFile) as opening,

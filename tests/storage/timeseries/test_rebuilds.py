@@ -57,7 +57,7 @@ def rebuild(file, own, helper):
         own.disk.write_durably(f"new/{each.directory_path}", helper.disk.read(f"{DIRECTORY}/{each.directory_path}"))
     with own.store_snapshot() as snapshot:
         manifest, written = rebuilt(own.store.history.place_at("new", NEWEST_FORMAT), 7, snapshot.manifest, task)
-    own.store.install(manifest, {each.directory_path: f"new/{each.directory_path}" for each in written})
+    own.store.jobs.install(manifest, {each.directory_path: f"new/{each.directory_path}" for each in written})
     own.reopen()
 
 
@@ -85,12 +85,12 @@ def test_each_file_is_rebuilt_with_the_same_points(plant, ordered):
     change_history(own)
     change_history(helper)
     expected = all_points(own)
-    for file in [file for file in own.store.data_files() if file.min_time < 16]:
+    for file in [file for file in own.store.files.data_files() if file.min_time < 16]:
         lose(own, file)
         rebuild(file, own, helper)
-        assert (None, expected) == (own.store.damage, all_points(own))
+        assert (None, expected) == (own.store.health.damage, all_points(own))
     order(own, swept_version=10**6)
-    assert (expected, False) == (all_points(own), bool(own.store.failed_jobs))
+    assert (expected, False) == (all_points(own), bool(own.store.health.failed_jobs))
 
 
 @pytest.fixture
@@ -174,7 +174,7 @@ def test_a_twin_does_not_serve_without_the_late_points_that_may_overwrite_it():
     own, helper = lines(), lines()
     helper.write(tablet("root.sg.line1.mixer", {"amp": (DataType.INT64, [7])}, [3]))
     helper.flush()
-    lose(helper, max(helper.store.data_files(), key=lambda file: file.version))
+    lose(helper, max(helper.store.files.data_files(), key=lambda file: file.version))
     assert inputs_for(min(tiles_of(own), key=lambda file: file.series), own, offer_of(helper)) is None
 
 

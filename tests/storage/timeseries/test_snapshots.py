@@ -38,7 +38,7 @@ def source(bench_over: Any) -> Any:
 def stage(source: Any, target: Any, snapshot: StoreSnapshot) -> dict[str, str]:
     staged = {}
     for number, file in enumerate(snapshot.files):
-        staged[file.directory_path] = f"{target.store.stage_directory('move')}/{number}"
+        staged[file.directory_path] = f"{target.store.snapshots.stage_directory('move')}/{number}"
         target.disk.write_durably(staged[file.directory_path], source.disk.read(file.path))
     return staged
 
@@ -76,9 +76,9 @@ def test_install_replaces_everything_and_survives_a_restart(source: Any, bench: 
     bench.write(SetStorageGroupPlan("root.old"), create("root.old.d.s", I), InsertPlan(1, "root.old.d", ("s",), ("1",)))
     bench.flush()
     with source.store_snapshot() as snapshot:
-        bench.store.install(snapshot, stage(source, bench, snapshot))
+        bench.store.jobs.install(snapshot, stage(source, bench, snapshot))
     for _ in range(2):
-        assert ["root.other", "root.sg"] == bench.store.databases()
+        assert ["root.other", "root.sg"] == bench.store.schema.databases()
         assert [(12, 2)] == read_all(bench.store, "root.sg.d.s")
         assert [(0, 0.5), (1, 0.5), (2, 0.5)] == read_all(bench.store, "root.other.d.s")
         assert snapshot.covered == bench.store.covered == bench.store.applied
@@ -90,10 +90,10 @@ def test_install_replaces_everything_and_survives_a_restart(source: Any, bench: 
 
 
 def test_some_databases_travel_alone(source: Any, bench: Any) -> None:
-    snapshot = source.store.snapshot(["root.other"])
+    snapshot = source.store.snapshots.take(["root.other"])
     assert ("root.other",) == snapshot.databases
     assert () == snapshot.manifest.deletions
-    bench.store.install(snapshot, stage(source, bench, snapshot))
+    bench.store.jobs.install(snapshot, stage(source, bench, snapshot))
     assert content_hash(source.store, ["root.other"]) == content_hash(bench.store)
 
 
@@ -116,9 +116,9 @@ def test_a_file_that_is_not_the_one_of_the_snapshot_stops_the_install(source: An
         case "unstaged":
             del staged[name]
     with pytest.raises(MalformedInput, match=name if fault in ("missing", "unstaged") else path):
-        bench.store.install(snapshot, staged)
+        bench.store.jobs.install(snapshot, staged)
     assert before == content_hash(bench.store)
-    assert not bench.store.is_busy
+    assert not bench.store.jobs.is_busy
     bench.flush()
     bench.reopen()
     assert before == content_hash(bench.store)
@@ -134,7 +134,7 @@ def test_an_install_cut_off_at_any_step_leaves_the_old_or_the_new_content(source
         bench.write(tablet("root.sg.d", {"s": (I, [5])}, [5]))
         bench.flush()
         before = content_hash(bench.store)
-        job = bench.store.begin_install(snapshot.manifest, stage(source, bench, snapshot))
+        job = bench.store.jobs.begin_install(snapshot.manifest, stage(source, bench, snapshot))
         bench.disk.crash_in = step
         try:
             job.run()
@@ -156,22 +156,22 @@ def test_what_a_move_leaves_that_ends_during_an_install_is_removed_after_the_nex
     source: Any, bench: Any
 ) -> None:
     with source.store_snapshot() as snapshot:
-        job = bench.store.begin_install(snapshot.manifest, stage(source, bench, snapshot))
+        job = bench.store.jobs.begin_install(snapshot.manifest, stage(source, bench, snapshot))
         job.run()
         bench.store.end_move(EntryId(1, 1), 50)
         job.finish()
-    assert bench.store.wants_flush()
+    assert bench.store.jobs.wants_flush()
     bench.index = snapshot.covered.index
     bench.flush()
-    assert () == bench.store._moves.ended
+    assert () == bench.store.moves.ended
 
 
 def test_staged_files_outlive_a_restart_until_they_are_discarded(bench: Any) -> None:
-    bench.disk.write_durably(f"{bench.store.stage_directory('move-7')}/part", b"x")
+    bench.disk.write_durably(f"{bench.store.snapshots.stage_directory('move-7')}/part", b"x")
     bench.reopen()
-    assert ["move-7"] == bench.store.staged()
-    bench.store.discard_staged("move-7")
-    assert [] == bench.store.staged()
+    assert ["move-7"] == bench.store.snapshots.staged()
+    bench.store.snapshots.discard_staged("move-7")
+    assert [] == bench.store.snapshots.staged()
     assert {} == bench.disk.files
 
 

@@ -62,7 +62,7 @@ def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -
         write_sparse(bench, wide_device(bench, columns), range(5_120))
         in_memory = bench.store.memory_bytes
         bench.flush()
-        sizes.append((in_memory, sum(file.size for file in bench.store.snapshot().manifest.files)))
+        sizes.append((in_memory, sum(file.size for file in bench.store.snapshots.take().manifest.files)))
         assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
     assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
 
@@ -72,7 +72,7 @@ def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(benc
     for first, rows in [*((100 * number, 40) for number in range(10)), (1_000, 2)]:
         times = range(first, first + rows)
         bench.write(block("root.sg", [("root.sg.d", time, {(names[time % 400], D): 0.5}) for time in times]))
-    (reader,) = bench.store.open_devices(["root.sg.d"], len(names))
+    (reader,) = bench.store.reads.open_devices(["root.sg.d"], len(names))
     reader.close()
     assert 1 == len(bench.store._state.databases["root.sg"].active.blocks)
 
@@ -104,7 +104,7 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
         write_sparse(bench, names, range(first, first + 100))
         bench.flush()
     assert {"dense": 2} == layouts(bench.disk)
-    bench.store.use_format(FORMAT_4)
+    bench.store.files.use_format(FORMAT_4)
     while bench.compact():
         pass
     assert {"sparse"} == set(layouts(bench.disk))
@@ -115,9 +115,9 @@ def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(b
 def test_empty_cells_fill_the_memory_as_long_as_files_must_have_them(bench_over: Any, number: int) -> None:
     bench = bench_over(format=number, memtable_limit_bytes=1 << 20)
     write_sparse(bench, wide_device(bench, 500), range(512))
-    assert (number == FORMAT_3) is bench.store.wants_flush()
+    assert (number == FORMAT_3) is bench.store.jobs.wants_flush()
     bench.flush()
-    assert not bench.store.wants_flush()
+    assert not bench.store.jobs.wants_flush()
 
 
 def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
@@ -127,7 +127,7 @@ def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(ben
         write_sparse(bench, names, range(first, first + 100))
         bench.flush()
     bench.reopen()
-    bench.store.use_format(FORMAT_2)
+    bench.store.files.use_format(FORMAT_2)
     assert bench.compact()
     assert {"sparse": 1} == layouts(bench.disk)
 
@@ -140,7 +140,10 @@ def test_a_sparse_file_takes_bytes_in_a_measurement_that_is_named_like_a_type(be
     write_sparse(bench, names, range(20_000))
     bench.flush()
     assert {"sparse": 1} == layouts(bench.disk)
-    assert (b"\xff", 7.0) == (bench.store.value_at("root.sg.d.DOUBLE", -1), bench.store.value_at("root.sg.d.s7", 7))
+    assert (b"\xff", 7.0) == (
+        bench.store.reads.value_at("root.sg.d.DOUBLE", -1),
+        bench.store.reads.value_at("root.sg.d.s7", 7),
+    )
 
 
 @pytest.mark.parametrize("data_type", DataType)

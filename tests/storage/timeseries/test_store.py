@@ -48,8 +48,8 @@ def test_a_new_series_takes_as_many_calls_beside_a_thousand_others_as_beside_ten
         bench.write(create(f"{device}.single", I))
 
         def create_one() -> None:
-            assert [] == bench.store.series(f"{device}.new", by_alias=True)
-            assert "new" not in bench.store.known_series((device,)).kinds[0]
+            assert [] == bench.store.schema.series(f"{device}.new", by_alias=True)
+            assert "new" not in bench.store.schema.known_series((device,)).kinds[0]
             bench.write(create(f"{device}.new", I))
 
         return calls_in(create_one)
@@ -64,18 +64,18 @@ def test_series_are_listed_by_path_or_in_the_order_of_creation_also_after_a_rest
         bench.write(create(path, I))
     for _ in range(2):
         by_path = ["root.b.x.y.m", "root.sg.c.k", "root.sg.d.a", "root.sg.d.z"]
-        assert by_path == [schema.path for schema in bench.store.series("root")]
+        assert by_path == [schema.path for schema in bench.store.schema.series("root")]
         created = ["root.sg.d.z", "root.sg.d.a", "root.sg.c.k"]
-        assert created == [s.path for s in bench.store.series("root.sg", in_creation_order=True)]
-        assert ["root.sg.d.a"] == [schema.path for schema in bench.store.series("root.*.*.a")]
-        assert [] == bench.store.series("root.nothing")
-        assert ["a", "z"] == sorted(bench.store.known_series(("root.sg.d",)).kinds[0])
-        assert {} == bench.store.known_series(("root.sg",)).kinds[0]
-        assert bench.store.find("root.sg.d") is None
+        assert created == [s.path for s in bench.store.schema.series("root.sg", in_creation_order=True)]
+        assert ["root.sg.d.a"] == [schema.path for schema in bench.store.schema.series("root.*.*.a")]
+        assert [] == bench.store.schema.series("root.nothing")
+        assert ["a", "z"] == sorted(bench.store.schema.known_series(("root.sg.d",)).kinds[0])
+        assert {} == bench.store.schema.known_series(("root.sg",)).kinds[0]
+        assert bench.store.schema.find("root.sg.d") is None
         bench.flush()
         bench.reopen()
     bench.write(create("root.sg.d.new", I))
-    assert "root.sg.d.new" == bench.store.series("root.sg.d", in_creation_order=True)[-1].path
+    assert "root.sg.d.new" == bench.store.schema.series("root.sg.d", in_creation_order=True)[-1].path
 
 
 def test_a_series_is_what_it_was_created_as_whatever_the_encoding(bench: Any) -> None:
@@ -83,10 +83,10 @@ def test_a_series_is_what_it_was_created_as_whatever_the_encoding(bench: Any) ->
     plan = CreateTimeseriesPlan("root.sg.d.s", DataType.BOOLEAN, Encoding.GORILLA, Compression.LZO)
     bench.write(plan)
     expected = TimeseriesSchema("root.sg.d.s", DataType.BOOLEAN, Encoding.GORILLA, Compression.LZO)
-    assert expected == bench.store.find("root.sg.d.s")
+    assert expected == bench.store.schema.find("root.sg.d.s")
     bench.flush()
     bench.reopen()
-    assert expected == bench.store.find("root.sg.d.s")
+    assert expected == bench.store.schema.find("root.sg.d.s")
 
 
 def test_series_of_many_devices_are_created_where_they_are_missing(bench: Any) -> None:
@@ -95,7 +95,7 @@ def test_series_of_many_devices_are_created_where_they_are_missing(bench: Any) -
     plan = CreateSeriesPlan("root.sg", ("root.sg.a", "root.sg.b"), (day,))
     bench.write(plan)
     for _ in range(2):
-        assert ["DOUBLE", "DATE"] == [schema.type_name for schema in bench.store.series("root.sg")]
+        assert ["DOUBLE", "DATE"] == [schema.type_name for schema in bench.store.schema.series("root.sg")]
         bench.flush()
         bench.reopen()
     with pytest.raises(PathExists):
@@ -138,14 +138,14 @@ def test_a_database_above_another_is_refused_and_one_again_is_not(bench: Any) ->
     bench.write(SetStorageGroupPlan("root.a.b"), SetStorageGroupPlan("root.a.b"))
     with pytest.raises(PathExists):
         bench.write(SetStorageGroupPlan("root.a"))
-    assert ["root.a.b"] == bench.store.databases()
+    assert ["root.a.b"] == bench.store.schema.databases()
 
 
 def test_a_series_below_a_deleted_one_may_be_created(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
     bench.write(DeleteTimeseriesPlan("root.sg.d.s"), create("root.sg.d.s.t", I), DeleteTimeseriesPlan("root.sg.d.s"))
     bench.write(create("root.sg.d", I))
-    assert ["root.sg.d"] == [schema.path for schema in bench.store.series("root")]
+    assert ["root.sg.d"] == [schema.path for schema in bench.store.schema.series("root")]
 
 
 @pytest.mark.parametrize(
@@ -158,12 +158,12 @@ def test_files_without_any_point_that_is_left_want_a_flush(bench_over: Any, plan
     bench.device("root.sg.d", s=I)
     bench.write(tablet("root.sg.d", {"s": (I, list(range(100)))}, list(range(100))))
     bench.flush()
-    assert not bench.store.wants_flush(worth_bytes=0)
+    assert not bench.store.jobs.wants_flush(worth_bytes=0)
     size = sum(len(bench.disk.read(path)) for path in bench.data_paths)
     bench.write(plan)
-    assert [False, True, False] == [bench.store.wants_flush(worth_bytes=each) for each in (None, size - 1, size)]
+    assert [False, True, False] == [bench.store.jobs.wants_flush(worth_bytes=each) for each in (None, size - 1, size)]
     bench.flush()
-    assert not bench.store.wants_flush(worth_bytes=0)
+    assert not bench.store.jobs.wants_flush(worth_bytes=0)
 
 
 def test_the_files_of_a_dropped_database_want_a_flush_however_small_they_are(bench_over: Any) -> None:
@@ -172,20 +172,20 @@ def test_the_files_of_a_dropped_database_want_a_flush_however_small_they_are(ben
     bench.write(tablet("root.sg.d", {"s": (I, [1])}, [1]))
     bench.flush()
     bench.write(DeleteStorageGroupPlan("root.sg"))
-    assert [False, True] == [bench.store.wants_flush(worth_bytes=each) for each in (None, 1 << 20)]
+    assert [False, True] == [bench.store.jobs.wants_flush(worth_bytes=each) for each in (None, 1 << 20)]
     bench.flush()
-    assert not bench.store.wants_flush(worth_bytes=0)
+    assert not bench.store.jobs.wants_flush(worth_bytes=0)
 
 
 def test_memory_above_the_limit_or_a_closed_file_wants_a_flush(bench_over: Any) -> None:
     bench = bench_over(memtable_limit_bytes=50_000)
     bench.device("root.sg.d", s=D, t=T)
-    assert not bench.store.wants_flush()
+    assert not bench.store.jobs.wants_flush()
     bench.write(tablet("root.sg.d", {"s": (D, [1.0] * 5000)}, list(range(5000))))
     assert bench.store.memory_bytes >= 80_000
-    assert bench.store.wants_flush()
+    assert bench.store.jobs.wants_flush()
     bench.flush()
-    assert not bench.store.wants_flush()
+    assert not bench.store.jobs.wants_flush()
     assert 0 == bench.store.memory_bytes
     for time in range(400):
         bench.write(InsertPlan(time, "root.sg.d", ("s", "t"), ("1", f"'{'x' * 100}'")))
@@ -195,27 +195,27 @@ def test_memory_above_the_limit_or_a_closed_file_wants_a_flush(bench_over: Any) 
         bench.store.close_file(EntryId(1, 500), "root.other")
     bench.store.close_file(EntryId(1, 501), "root.sg")
     bench.index = 501
-    assert bench.store.wants_flush()
+    assert bench.store.jobs.wants_flush()
     bench.flush()
-    assert not bench.store.wants_flush()
+    assert not bench.store.jobs.wants_flush()
 
 
 def test_one_job_at_a_time(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
-    job = bench.store.begin_flush(EntryId(1, bench.index), b"")
-    assert bench.store.is_busy and not bench.store.wants_flush()
+    job = bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
+    assert bench.store.jobs.is_busy and not bench.store.jobs.wants_flush()
     with pytest.raises(Busy):
-        bench.store.begin_flush(EntryId(1, bench.index), b"")
+        bench.store.jobs.begin_flush(EntryId(1, bench.index), b"")
     with pytest.raises(Busy):
-        bench.store.begin_compaction()
+        bench.store.jobs.begin_compaction()
     job.run()
     job.finish()
-    assert not bench.store.is_busy
+    assert not bench.store.jobs.is_busy
 
 
 def test_a_flush_without_new_points_still_moves_what_is_covered(bench: Any) -> None:
     bench.write(SetStorageGroupPlan("root.sg"))
-    job = bench.store.begin_flush(EntryId(3, 9), b"members")
+    job = bench.store.jobs.begin_flush(EntryId(3, 9), b"members")
     job.run()
     job.finish()
     bench.reopen()
@@ -235,8 +235,8 @@ def test_points_written_later_at_a_deleted_time_stay(bench: Any) -> None:
     for step in (lambda: None, bench.flush, bench.reopen):
         step()
         assert [(2, 22), (5, 5)] == read_all(bench.store, "root.sg.d.s")
-        assert bench.store.value_at("root.sg.d.s", 1) is None
-        assert 22 == bench.store.value_at("root.sg.d.s", 2)
+        assert bench.store.reads.value_at("root.sg.d.s", 1) is None
+        assert 22 == bench.store.reads.value_at("root.sg.d.s", 2)
 
 
 @pytest.mark.parametrize("path", ["root.sg.d.s", "root.sg.d", "root.*.d"])
@@ -332,7 +332,7 @@ def test_compaction_leaves_large_files_alone(bench_over: Any, is_constant: bool)
     assert bench.compact()
     with bench.store_snapshot() as snapshot:
         assert [20_000, 3] == [file.file.rows for file in snapshot.files]
-    assert 0.5 == bench.store.value_at("root.sg.d.s", 2)
+    assert 0.5 == bench.store.reads.value_at("root.sg.d.s", 2)
 
 
 def test_many_deletions_make_a_compaction_that_ends_them(bench_over: Any) -> None:
@@ -378,7 +378,7 @@ def test_a_stopped_merge_is_followed_by_smaller_ones(bench_over: Any) -> None:
         bench.flush()
     chosen = []
     for should_stop in (True, True, False, False, False):
-        job = bench.store.begin_compaction(should_stop=lambda should_stop=should_stop: should_stop)
+        job = bench.store.jobs.begin_compaction(should_stop=lambda should_stop=should_stop: should_stop)
         chosen.append(sum(file.rows for file in job._task.choice.files))
         job.run()
         job.finish()
@@ -449,11 +449,11 @@ def test_a_compaction_gives_way_to_memory_that_fills_up(bench_over: Any) -> None
             bench.write(tablet(f"root.sg.{device}", {"s": (I, [start] * 50)}, list(range(start, start + 50))))
         bench.flush()
     files = bench.files
-    job = bench.store.begin_compaction()
+    job = bench.store.jobs.begin_compaction()
     bench.disk.failing = lambda operation, path: operation == "append to" and fill_up()
 
     def fill_up() -> bool:
-        if not bench.store.wants_flush() and bench.store.memory_bytes == 0:
+        if not bench.store.jobs.wants_flush() and bench.store.memory_bytes == 0:
             bench.write(tablet("root.sg.d", {"s": (I, [5] * 1000)}, list(range(1000))))
         return False
 
@@ -461,7 +461,7 @@ def test_a_compaction_gives_way_to_memory_that_fills_up(bench_over: Any) -> None
     job.finish()
     assert bench.store.memory_bytes > 8000
     assert files == bench.files
-    assert bench.store.wants_flush()
+    assert bench.store.jobs.wants_flush()
     assert 1000 == len(read_all(bench.store, "root.sg.d.s"))
 
 
@@ -472,15 +472,15 @@ def test_a_file_that_a_reader_or_a_snapshot_may_open_stays_until_they_let_go(ben
         bench.write(tablet("root.sg.d", {"s": (I, [time])}, [time]))
         bench.flush()
     old = bench.files
-    reader = bench.store.open_series("root.sg.d.s")
-    snapshot = bench.store.snapshot()
+    reader = bench.store.reads.open_series("root.sg.d.s")
+    snapshot = bench.store.snapshots.take()
     assert bench.compact()
     assert old < bench.files
     assert [0, 1] == reader.next_batch(10)[1].tolist()
     assert 0 == len(reader.next_batch(10)[0])
     reader.close()
     assert old < bench.files
-    bench.store.release(snapshot)
+    bench.store.snapshots.release(snapshot)
     assert 2 == len(bench.files)
 
 
@@ -490,7 +490,7 @@ def test_a_reader_that_is_forgotten_keeps_no_files(bench_over: Any) -> None:
     for time in range(2):
         bench.write(tablet("root.sg.d", {"s": (I, [time])}, [time]))
         bench.flush()
-    readers = [bench.store.open_series("root.sg.d.s") for _ in range(2)]
+    readers = [bench.store.reads.open_series("root.sg.d.s") for _ in range(2)]
     readers[0].next_batch(1)
     readers[1].close()
     readers.clear()
@@ -503,7 +503,7 @@ def test_a_reader_keeps_the_state_in_which_it_was_opened(bench: Any) -> None:
     bench.write(tablet("root.sg.d", {"s": (I, list(range(300)))}, list(range(300))))
     bench.flush()
     bench.write(InsertPlan(300, "root.sg.d", ("s",), ("300",)))
-    reader = bench.store.open_series("root.sg.d.s")
+    reader = bench.store.reads.open_series("root.sg.d.s")
     bench.write(DeletePlan(500, "root"), InsertPlan(7, "root.sg.d", ("s",), ("-7",)))
     bench.flush()
     found: list[int] = []
@@ -520,7 +520,7 @@ def test_long_texts_make_short_batches(bench: Any, is_flushed: bool) -> None:
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(6))))
     if is_flushed:
         bench.flush()
-    reader = bench.store.open_series("root.sg.d.t")
+    reader = bench.store.reads.open_series("root.sg.d.t")
     lengths = []
     while len(batch := reader.next_batch(4, max_bytes=100)[1]):
         lengths.append([len(text) for text in batch])
@@ -528,10 +528,10 @@ def test_long_texts_make_short_batches(bench: Any, is_flushed: bool) -> None:
 
 
 def test_an_unknown_series_has_nothing_to_read(bench: Any) -> None:
-    reader = bench.store.open_series("root.sg.d.s")
+    reader = bench.store.reads.open_series("root.sg.d.s")
     assert reader.data_type is None
     assert ([], []) == tuple(array.tolist() for array in reader.next_batch(5))
-    assert bench.store.value_at("root.sg.d.s", 5) is None
+    assert bench.store.reads.value_at("root.sg.d.s", 5) is None
 
 
 def test_readers_run_while_points_come_and_files_are_flushed_and_compacted(bench_over: Any) -> None:
@@ -549,7 +549,7 @@ def test_readers_run_while_points_come_and_files_are_flushed_and_compacted(bench
             if found != [(n, n) for n in range(len(found))]:
                 failures.append(f"{len(found)} points, {found[:3]} ... {found[-3:]}")
             last = len(found) - 1
-            if found and bench.store.value_at("root.sg.d.s", last) != last:
+            if found and bench.store.reads.value_at("root.sg.d.s", last) != last:
                 failures.append(f"no value at {last}")
             reads += 1
 
@@ -598,7 +598,7 @@ def test_what_a_series_costs_to_read_does_not_grow_with_the_series_of_its_device
             bench.write(*[InsertPlan(time, "root.sg.d", shape, ("1",) * len(shape)) for time in range(3)])
             assert [(time, 1) for time in range(3)] == read_all(bench.store, "root.sg.d.s2")
             cost.append(lines_in(partial(read_all, bench.store, "root.sg.d.s2")))
-            cost.append(lines_in(partial(bench.store.last_point, "root.sg.d.s2", I, 0, 2)))
+            cost.append(lines_in(partial(bench.store.reads.last_point, "root.sg.d.s2", I, 0, 2)))
     assert costs[4] == costs[400]
 
 
@@ -629,10 +629,10 @@ def test_a_file_is_opened_once_however_many_of_its_series_are_read(
         bench.flush()
         disk.views = 0
         reads.clear()
-        readers = [bench.store.open_series(f"root.sg.d.{name}") for name in names]
+        readers = [bench.store.reads.open_series(f"root.sg.d.{name}") for name in names]
         assert all([0, 1, 2] == reader.next_batch(10)[0].tolist() for reader in readers)
-        assert all((2, 1) == bench.store.last_point(f"root.sg.d.{name}", I, 0, 9) for name in names)
-        assert all(1 == bench.store.value_at(f"root.sg.d.{name}", 1) for name in names)
+        assert all((2, 1) == bench.store.reads.last_point(f"root.sg.d.{name}", I, 0, 9) for name in names)
+        assert all(1 == bench.store.reads.value_at(f"root.sg.d.{name}", 1) for name in names)
         assert 1 == disk.views
         assert len(reads) <= 2 + count // 10, "columns of few rows are decoded together"
         costs[count] = lines_in(partial(read_all, bench.store, "root.sg.d.s3"))
@@ -655,8 +655,8 @@ def test_files_without_a_value_of_a_series_are_not_read_for_it(bench: Any, monke
     monkeypatch.setattr(
         FileReader, "_read", lambda reader, *args: read_files.add(reader.file.name) or read(reader, *args)
     )
-    assert (0, 7) == bench.store.last_point("root.sg.d.alarm", I, 0, 9)
-    assert 7 == bench.store.value_at("root.sg.d.alarm", 0)
+    assert (0, 7) == bench.store.reads.last_point("root.sg.d.alarm", I, 0, 9)
+    assert 7 == bench.store.reads.value_at("root.sg.d.alarm", 0)
     assert [(0, 7)] == read_all(bench.store, "root.sg.d.alarm")
     assert 1 == len(read_files)
 
@@ -718,7 +718,7 @@ def test_properties_change_only_if_they_are_those_that_were_read_and_stay_change
     bench.flush()
     bench.write(ChangePropertiesPlan("root.sg.d.b", (), second))
     for _ in range(2):
-        series = bench.store.series("root.sg", in_creation_order=True)
+        series = bench.store.schema.series("root.sg", in_creation_order=True)
         assert [("root.sg.d.a", first), ("root.sg.d.b", second)] == [(each.path, each.props) for each in series]
         bench.flush()
         bench.reopen()
@@ -730,15 +730,15 @@ def test_many_deletions_between_inserts_ask_for_a_flush(bench: Any) -> None:
     flushes = 0
     for time in range(1000):
         bench.write(InsertPlan(time, "root.sg.d", ("s",), ("1",)), DeletePlan(time - 3, "root.sg.d.s", time - 3))
-        if bench.store.wants_flush():
+        if bench.store.jobs.wants_flush():
             bench.flush()
             flushes += 1
-            assert not bench.store.wants_flush()
+            assert not bench.store.jobs.wants_flush()
     assert 3 == flushes
     assert [(time, 1) for time in (997, 998, 999)] == read_all(bench.store, "root.sg.d.s")
     bench.flush()
     bench.write(*(ExpirePlan("root.sg", time) for time in range(300)))
-    assert not bench.store.wants_flush(), "expired points of many databases would be flushed every minute"
+    assert not bench.store.jobs.wants_flush(), "expired points of many databases would be flushed every minute"
 
 
 def test_the_store_knows_the_present_files_of_all_databases_by_their_paths(bench: Any) -> None:
@@ -748,9 +748,11 @@ def test_the_store_knows_the_present_files_of_all_databases_by_their_paths(bench
         bench.write(SetStorageGroupPlan(database), create(f"{database}.d.v", I))
         bench.write(tablet(f"{database}.d", {"v": (I, [1])}, [5]))
     bench.flush()
-    files = list(bench.store.data_files())
-    assert files == [bench.store.data_file(file.directory_path) for file in files]
+    files = list(bench.store.files.data_files())
+    assert files == [bench.store.files.data_file(file.directory_path) for file in files]
 
     bench.write(DeleteStorageGroupPlan("root.b"))
     bench.flush()
-    assert ["root.a", "root.c"] == sorted(file.database for file in files if bench.store.data_file(file.directory_path))
+    assert ["root.a", "root.c"] == sorted(
+        file.database for file in files if bench.store.files.data_file(file.directory_path)
+    )

@@ -67,8 +67,8 @@ def test_a_scan_decodes_only_the_strings_of_its_rows(events, made, choice, time,
 
 def test_a_reader_of_one_series_decodes_only_the_strings_of_its_times(events, made):
     assert [(20, b"e20"), (21, b"e21")] == read_all(events.store, EVENT, within(20, 21))
-    assert b"e30" == events.store.value_at(EVENT, 30)
-    assert (599, b"e599") == events.store.last_point(EVENT, T, *EVER)
+    assert b"e30" == events.store.reads.value_at(EVENT, 30)
+    assert (599, b"e599") == events.store.reads.last_point(EVENT, T, *EVER)
     assert [b"e20", b"e21", b"e30", b"e599"] == made
 
 

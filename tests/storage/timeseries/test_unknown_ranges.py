@@ -50,7 +50,7 @@ class Group:
 
         async def run(offer, helpers):
             async with CopyAttempt(context, GROUP, store, offer, STAGED, [].append, helpers=helpers).staged() as result:
-                store.install(result.manifest, result.staged)
+                store.jobs.install(result.manifest, result.staged)
 
         with nodes[2].offer() as of_leader, nodes[3].offer() as of_helper:
             offer = RemoteHistory.of(of_leader, nodes[2].list_periods)

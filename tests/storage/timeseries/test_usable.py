@@ -27,7 +27,7 @@ def file(bench):
     write_rows(bench, "d", range(50), "u")
     write_rows(bench, "d", range(300))
     bench.flush()
-    return max(bench.store.data_files(), key=lambda file: file.version)
+    return max(bench.store.files.data_files(), key=lambda file: file.version)
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
@@ -51,7 +51,7 @@ def test_the_footer_is_tested_without_decoding_a_page(bench, file):
 def test_a_store_opens_with_a_miswritten_footer(bench, file):
     miswrite(bench.disk, DIRECTORY, "root.sg", wrong_footer)
     bench.reopen()
-    assert bench.store.damage.path.endswith(file.name)
+    assert bench.store.health.damage.path.endswith(file.name)
     with pytest.raises(FileDamaged):
         times_of(bench, "d.v")
 

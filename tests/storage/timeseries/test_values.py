@@ -126,7 +126,7 @@ def test_the_last_of_equal_times_and_measurements_wins(bench: Any) -> None:
     assert [(-1, 4), (3, 2), (5, 3)] == read_all(bench.store, "root.sg.d.a")
     bench.write(InsertPlan(3, "root.sg.d", ("a", "a"), ("8", "9")))
     assert [(-1, 4), (3, 9), (5, 3)] == read_all(bench.store, "root.sg.d.a")
-    assert 9 == bench.store.value_at("root.sg.d.a", 3)
+    assert 9 == bench.store.reads.value_at("root.sg.d.a", 3)
 
 
 def tablet_with(**changes: Any) -> TabletPlan:

@@ -40,7 +40,7 @@ def test_a_row_group_has_enough_rows_for_statistics_and_scaling(columns):
 def test_a_merge_keeps_long_row_groups_and_decodes_one_band_at_a_time(wide, monkeypatch):
     flush_rows(wide, range(12))
     flush_rows(wide, range(8, 24), 1.5)
-    inputs = {file.name for file in wide.store.data_files()}
+    inputs = {file.name for file in wide.store.files.data_files()}
     widths, rows = [], FileReader.rows
 
     def noting_widths(reader, row_group, wanted=None):

@@ -79,13 +79,13 @@ def test_a_new_namesake_of_a_widened_series_keeps_its_narrow_type(bench, deletio
 
 
 def test_a_watch_and_the_version_of_the_schema_outlast_a_restart(bench):
-    first_version = bench.store.schema_version
+    first_version = bench.store.schema.version
     widen(bench, INT64)
     bench.write(WidenPlan(PATH, DOUBLE, WidenStep.WATCH, "token"))
-    version = bench.store.schema_version
+    version = bench.store.schema.version
     bench.flush()
     bench.reopen()
-    assert first_version != version == bench.store.schema_version
+    assert first_version != version == bench.store.schema.version
     flush_points(bench, INT64, {1: 2**53 + 1})
     bench.reopen()
     with pytest.raises(ChangeRunning):

@@ -350,7 +350,7 @@ def unpacked(column: bytes, data_type: DataType) -> list[Any]:
 
 def read_all(store: GroupStore, path: str, condition: Any = None, together: int = 1000) -> list[tuple[int, Any]]:
     """Every point that a reader gives, in its order."""
-    reader = store.open_series(path, condition)
+    reader = store.reads.open_series(path, condition)
     found: list[tuple[int, Any]] = []
     while True:
         times, values = reader.next_batch(together)

@@ -78,7 +78,7 @@ class TurningWorld(World):
         """What `check`, a restore and `publish` find in the files."""
         self.flush()
         assert [] == list(damage_in(self.disk, DIRECTORY))
-        manifest = self.store.snapshot().manifest
+        manifest = self.store.snapshots.take().manifest
         found: dict[str, list[tuple[int, Any]]] = {path: [] for path in self.model.points}
         for database in manifest.databases:
             for rows in final_rows(self.disk, DIRECTORY, database.files, manifest.deletions, database.widened):

@@ -236,11 +236,14 @@ class World:
 
     def begin_flush(self) -> None:
         if self.job is None:
-            self.job, self.ran = self.store.begin_flush(EntryId(1, len(self.log)), b"context %d" % len(self.log)), False
+            self.job, self.ran = (
+                self.store.jobs.begin_flush(EntryId(1, len(self.log)), b"context %d" % len(self.log)),
+                False,
+            )
 
     def begin_compaction(self) -> None:
         if self.job is None:
-            self.job, self.ran = self.store.begin_compaction(may_fold=self.random.random() < 0.5), False
+            self.job, self.ran = self.store.jobs.begin_compaction(may_fold=self.random.random() < 0.5), False
             self.happened["compaction" if self.job else "nothing to compact"] += 1
 
     def go_on(self) -> None:
@@ -271,15 +274,15 @@ class World:
 
     def install_elsewhere(self) -> None:
         """Go on with another member, which was sent a snapshot and the log behind it."""
-        snapshot = self.store.snapshot()
+        snapshot = self.store.snapshots.take()
         disk = MemoryDisk()
         other = GroupStore.open(disk, "data/7", SETTINGS, lambda action: action())
         staged = {}
         for file in snapshot.files:
-            staged[file.directory_path] = f"{other.stage_directory('s')}/{len(staged)}"
+            staged[file.directory_path] = f"{other.snapshots.stage_directory('s')}/{len(staged)}"
             disk.write_durably(staged[file.directory_path], self.disk.read(file.path))
-        self.store.release(snapshot)
-        other.install(snapshot, staged)
+        self.store.snapshots.release(snapshot)
+        other.jobs.install(snapshot, staged)
         assert snapshot.covered == other.covered == other.applied
         for number, plan in enumerate(self.log[other.covered.index :], other.covered.index + 1):
             with contextlib.suppress(RequestError):
@@ -310,22 +313,22 @@ class World:
         return Compare(self.random.choice(list(CompareOp)), FilterKind.TIME, constant)
 
     def check(self) -> None:
-        assert sorted(self.model.databases) == self.store.databases()
-        assert self.model.types == {schema.path: schema.data_type for schema in self.store.series("root")}
+        assert sorted(self.model.databases) == self.store.schema.databases()
+        assert self.model.types == {schema.path: schema.data_type for schema in self.store.schema.series("root")}
         assert self.model.props == {
-            schema.path: keeping_widening(schema.props, ()) for schema in self.store.series("root")
+            schema.path: keeping_widening(schema.props, ()) for schema in self.store.schema.series("root")
         }
         for path, points in self.model.points.items():
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path)), path
             for time in [*list(points)[:2], 5]:
-                assert repr(points.get(time)) == repr(self.store.value_at(path, time)), (path, time)
+                assert repr(points.get(time)) == repr(self.store.reads.value_at(path, time)), (path, time)
                 last = max((pair for pair in points.items() if pair[0] <= time), default=None, key=lambda pair: pair[0])
-                assert repr(last) == repr(self.store.last_point(path, self.model.types[path], -(1 << 63), time))
+                assert repr(last) == repr(self.store.reads.last_point(path, self.model.types[path], -(1 << 63), time))
         if self.job is None:
-            snapshot = self.store.snapshot()
+            snapshot = self.store.snapshots.take()
             named = {file.path for file in snapshot.files}
-            self.store.release(snapshot)
+            self.store.snapshots.release(snapshot)
             left = set(self.disk.files) - named - {"data/7/manifest", "data/7/checksums"}
-            left -= {f"data/7/{page.name}" for page in self.store._catalog.page_files.values()}
+            left -= {f"data/7/{page.name}" for page in self.store.files.catalog.page_files.values()}
             left = {name for name in left if not name.startswith("data/7/summaries/")}
             assert all(name.startswith("data/7/schema-") for name in left) and len(left) <= 1

@@ -112,8 +112,8 @@ class LenientReplay:
     def _is_newer(self, database: str, generation: Generation) -> bool:
         """True if the store may hold a later generation of a database. A late deletion must not affect that one."""
         if self._last_creations.get(database, 0) > self._store.applied.index:
-            return (self._store.generation_of(database) or OLD_GENERATION) > generation
-        known = (self._store.generation_of(database), self._state.generation_of(database))
+            return (self._store.schema.generation_of(database) or OLD_GENERATION) > generation
+        known = (self._store.schema.generation_of(database), self._state.generation_of(database))
         return any(each is not None and each > generation for each in known)
 
     @cached_property
@@ -137,7 +137,7 @@ class LenientReplay:
     def _write_row(self, row: InsertPlan) -> None:
         device, names = names_of(row)
         for name, text in zip(names, row.values, strict=False):
-            known = self._store.find(series_path(device, name))
+            known = self._store.schema.find(series_path(device, name))
             if known is None:
                 data_type = self._last_types.get((device, name))
                 if data_type is None:
@@ -150,7 +150,7 @@ class LenientReplay:
 
     def _write_block(self, block: Block) -> None:
         """Write a block database by database, so that a refused row costs no other."""
-        if not self._store.has_series(BlockPlan(ROOT, block)):
+        if not self._store.schema.has_series(BlockPlan(ROOT, block)):
             for device, column in filled_columns(block):
                 if column.data_type is not None:
                     self._provide_series(device, block.rules.new_series(column.name, column.data_type, column.props))
@@ -166,7 +166,7 @@ class LenientReplay:
     def _provide_series(self, device: str, measurement: Measurement) -> None:
         """Create a missing series. One of another type is widened, or gives way to the type of the last write."""
         path = series_path(device, measurement.name)
-        known = self._store.find(path)
+        known = self._store.schema.find(path)
         if known is not None:
             given = measurement.data_type
             last_type = self._last_types.get((device, measurement.name))
@@ -182,7 +182,7 @@ class LenientReplay:
 
     def _widen(self, path: str, data_type: DataType) -> bool:
         """Repeat a widening that may be lost. False if the node cannot have done it."""
-        known = self._store.find(path)
+        known = self._store.schema.find(path)
         if known is None or not can_widen(known.logical_type or known.data_type, data_type):
             return False
         if may_round(known.data_type, data_type) and self._has_rounded(path):
@@ -192,7 +192,7 @@ class LenientReplay:
         return True
 
     def _has_rounded(self, path: str) -> bool:
-        with closing(self._store.open_series(path)) as reader:
+        with closing(self._store.reads.open_series(path)) as reader:
             while len(values := reader.next_batch(_POINTS_AT_ONCE)[1]):
                 if are_rounded(Column(values)).any():
                     return True
@@ -202,7 +202,7 @@ class LenientReplay:
         """The schema may be from after a widening that the log has later. A block that this would round stays."""
         of_device: dict[str, WideKeys] = {}
         for device, column in filled_columns(block):
-            known = self._store.find(series_path(device, column.name))
+            known = self._store.schema.find(series_path(device, column.name))
             if known is not None and column.data_type is not None and can_widen(column.data_type, known.data_type):
                 of_device[device] = of_device.get(device, frozenset()) | {(column.name, known.data_type)}
         if not of_device:
@@ -232,10 +232,12 @@ class LenientReplay:
 
     def _create_database(self, path: str) -> None:
         """Create a missing database. If the meta group has it, those above or below it had been dropped."""
-        if self._store.has_database(path):
+        if self._store.schema.has_database(path):
             return
         if path in self._state.databases:
-            nested = [other for other in self._store.databases() if is_prefix(other, path) or is_prefix(path, other)]
+            nested = [
+                other for other in self._store.schema.databases() if is_prefix(other, path) or is_prefix(path, other)
+            ]
             self._store.release_databases(self._store.applied, nested)
         self._run(SetStorageGroupPlan(path))
 

@@ -62,7 +62,7 @@ class ScratchStore:
         assert state.bootstrap is not None, "a bootstrapped cluster has a bootstrap"
         first = state.bootstrap.table
         bootstrapped = first.slots_of(header) if header in first.identifiers else ()
-        self.slots = HeldSlots(bootstrapped, self.store.has_database, self.store.databases)
+        self.slots = HeldSlots(bootstrapped, self.store.schema.has_database, self.store.schema.databases)
         if self.store.context:
             self.slots.restore(self.store.context)
 
@@ -75,12 +75,12 @@ class ScratchStore:
         """Apply entries, and write everything to files. The result has the series."""
         for entry in entries:
             apply(entry)
-            if self.store.memory_bytes > self.store.memtable_limit_bytes:
+            if self.store.memory_bytes > self.store.jobs.memtable_limit_bytes:
                 self._flush()
         self._flush()
-        return self.store.snapshot().manifest
+        return self.store.snapshots.take().manifest
 
     def _flush(self) -> None:
-        job = self.store.begin_flush(self.store.applied, self.store.context)
+        job = self.store.jobs.begin_flush(self.store.applied, self.store.context)
         job.run()
         job.finish()

@@ -103,7 +103,7 @@ class GroupComparison:
 
 
 def _content_of(member: DataGroupMember) -> Content:
-    generations = {path: member.store.generation_of(path) for path in member.store.databases()}
+    generations = {path: member.store.schema.generation_of(path) for path in member.store.schema.databases()}
     databases = tuple(Dropped(path, generation) for path, generation in generations.items() if generation)
     return Content(member.slots.states, databases)
 

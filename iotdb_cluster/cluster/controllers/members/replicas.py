@@ -168,7 +168,7 @@ class ReplicaController:
         witnesses = [node.identifier for node in roster.nodes] if record is None else record.members
         if not self._replica_check.allows(member, witnesses, has_ended=record is None):
             return False
-        if not member.store.stop_ordering():
+        if not member.store.ordering.stop():
             return False
         self._drop(member)
         return True

@@ -52,7 +52,7 @@ class SeriesFit:
         moves = self._undecided_moves()
         load = SeriesLoad(
             limit_bytes=self._context.settings.series_memory_limit_mb * MIB,
-            group_bytes={group: member.store.series_bytes for group, member in led.items()},
+            group_bytes={group: member.store.schema.series_bytes for group, member in led.items()},
             move_bytes={move.number: _moved_bytes(led[move.source], move) for move in moves if move.source in led},
         )
         self.note(self._context.me.identifier, load)
@@ -64,7 +64,7 @@ class SeriesFit:
 
     def admits_replica(self, roster: Roster, member: DataGroupMember, node: NodeId) -> bool:
         """True if the leader `member` may make a node its learner."""
-        return member.store.series_bytes <= FEW_BYTES or self._fits(roster, node)
+        return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
     def admits_move(self, move: Move) -> bool:
         """True if the fence of a move may go up. Its series follow with the install."""
@@ -106,7 +106,7 @@ class SeriesFit:
         """The memory of a group's series. None until its leader has told it."""
         member = self._groups.get(GroupId(header))
         if member is not None and member.raft.has_committed_own_term:
-            return member.store.series_bytes
+            return member.store.schema.series_bytes
         return self._group_bytes.get(header) if roster.table.slots_of(header) else 0
 
     def _most_bytes_of(self, roster: Roster, move: Move) -> int | None:
@@ -140,7 +140,7 @@ def _moved_bytes(source: DataGroupMember, move: Move) -> int:
     for database, buckets in source.slots.in_slots(move.slots).items():
         held_count = sum(states.state_of(slot).is_held for slot in states.slot_map.slots_of(database))
         moved_count = held_count if buckets is None else len(buckets)
-        size_bytes += source.store.series_bytes_of(database) * moved_count // max(1, held_count)
+        size_bytes += source.store.schema.series_bytes_of(database) * moved_count // max(1, held_count)
     return size_bytes
 
 

@@ -257,9 +257,9 @@ class CopyController:
             fetch = await self._copier.planned(fetch)
             content = fetch.source.content
             await self._copier.fetch(fetch)
-            member.store.prepare_move(move, content)
+            member.store.moves.prepare(move, content)
             if seals:
-                member.store.staging(move).seal(content)
+                member.store.moves.staging(move).seal(content)
             return content
         except RequestError as error:
             if is_damage(error):
@@ -284,7 +284,7 @@ def _after_lost_file(fetch: Fetch, slots: Sequence[Slot], error: Exception) -> E
         return Busy(f"the source of move {move} has removed {error} before it was linked")
     if all(states.state_of(slot).rank >= (move, RANK[MoveStep.INSTALL]) for slot in slots):
         raise error  # The store uses these files already.
-    staging = member.store.staging(move)
+    staging = member.store.moves.staging(move)
     for file in fetch.source.content.files:
         discard_if_damaged(staging.disk, file, staging.path_of(file))
     fetch.progress.may_link = False

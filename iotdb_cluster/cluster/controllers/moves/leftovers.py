@@ -59,7 +59,7 @@ class MoveLeftovers:
             for move, index in list(moves.items()):
                 if index is not None and member.applied.index >= index:
                     del moves[move]
-                    if move in member.store.staged_moves():
+                    if move in member.store.moves.staged():
                         self._context.runtime.call_soon(partial(member.end_move, move))
 
     async def _give_up(self, member: DataGroupMember, move: int) -> bool:
@@ -68,22 +68,22 @@ class MoveLeftovers:
         if not await runtime.run_in_turn(partial(member.moves.begin_giving_up, move)):
             return False
         # Later moves may have replaced all states of its slots, although the store still has files of this one.
-        in_use = member.store.snapshot(with_series=False)
+        in_use = member.store.snapshots.take(with_series=False)
         try:
-            member.store.staging(move).remove(frozenset(file.directory_path for file in in_use.manifest.files))
+            member.store.moves.staging(move).remove(frozenset(file.directory_path for file in in_use.manifest.files))
         finally:
-            member.store.release(in_use)
+            member.store.snapshots.release(in_use)
             runtime.call_soon(member.moves.end_giving_up)
         log.info("staged_files_given_up", group=member.group, move=move)
         return True
 
     def _moves_of(self, member: DataGroupMember) -> dict[int, LogIndex | None]:
         if member not in self._staged:
-            self._staged[member] = dict.fromkeys(member.store.staged_moves())
+            self._staged[member] = dict.fromkeys(member.store.moves.staged())
         return self._staged[member]
 
     async def _find_end(self, member: DataGroupMember, ended: list[int]) -> None:
-        moves, staged = self._staged[member], member.store.staged_moves()
+        moves, staged = self._staged[member], member.store.moves.staged()
         for move in set(ended).difference(staged):
             del moves[move]
         left = set(ended).intersection(staged)

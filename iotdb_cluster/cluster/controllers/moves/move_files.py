@@ -95,7 +95,7 @@ class MoveCopier:
     async def fetch(self, fetch: Fetch) -> None:
         """Raise `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged one is damaged."""
         content, progress = fetch.source.content, fetch.progress
-        staging = fetch.member.store.staging(fetch.move)
+        staging = fetch.member.store.moves.staging(fetch.move)
         staging.begin(content, is_urgent=fetch.pace is Pace.AT_ONCE)
         missing = {file.directory_path for file in staging.missing(content)}
         offered = zip(content.files, fetch.source.paths, strict=True)
@@ -131,7 +131,7 @@ class MoveCopier:
 
     async def _fetch_new(self, fetch: Fetch, new: dict[DataFile, str]) -> int:
         """Get these files from their paths at the source. Return the size of the linked ones."""
-        progress, staging = fetch.progress, fetch.member.store.staging(fetch.move)
+        progress, staging = fetch.progress, fetch.member.store.moves.staging(fetch.move)
         to_pull, linked_bytes = dict(new), 0
         for file, path in new.items() if fetch.source.is_local and progress.may_link else ():
             if file.digest in fetch.source.helper_nodes:
@@ -154,7 +154,7 @@ class MoveCopier:
 
     async def _prepare_others(self, fetch: Fetch) -> None:
         """Files from before a restart are read again. That may take minutes, so urgent copies go first."""
-        for file in (*fetch.damaged, *fetch.member.store.unprepared_files(fetch.move, fetch.source.content)):
+        for file in (*fetch.damaged, *fetch.member.store.moves.unprepared(fetch.move, fetch.source.content)):
             _prepare(fetch, file)
             await self._give_way(fetch)
 
@@ -164,7 +164,7 @@ class MoveCopier:
 
     async def _pull(self, fetch: Fetch, file: DataFile, path: str) -> None:
         context, source = self._context, fetch.source
-        staging = fetch.member.store.staging(fetch.move)
+        staging = fetch.member.store.moves.staging(fetch.move)
         node = source.helper_nodes.get(file.digest, source.node)
 
         async def read(offset: int) -> bytes:
@@ -189,7 +189,7 @@ class MoveCopier:
 def _prepare(fetch: Fetch, file: DataFile) -> None:
     """The files of a move that format 1 has begun are converted first, all together."""
     if fetch.source.content.version == MANIFEST_VERSION:
-        fetch.member.store.prepare_moved_file(fetch.move, file)
+        fetch.member.store.moves.prepare_file(fetch.move, file)
 
 
 def _check_room(fetch: Fetch, needed_bytes: int) -> None:

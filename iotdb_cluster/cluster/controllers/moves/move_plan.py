@@ -29,13 +29,13 @@ class MovePlan:
     def __init__(
         self, store: GroupStore, move: int, offer: RemoteHistory, progress: CopyProgress, *, is_local: bool
     ) -> None:
-        self._staging = store.staging(move)
+        self._staging = store.moves.staging(move)
         self._move = move
         self._offer = offer
         self._progress = progress
         self._is_local = is_local
         self._checksums = {
-            database.path: store.moved_checksums_of(move, database.path, offer.widened)
+            database.path: store.moves.checksums_of(move, database.path, offer.widened)
             for database in offer.manifest.databases
         }
 

@@ -16,11 +16,11 @@ _POINT_BYTES = 4
 def changed_sizes(state: MetaState, member: DataGroupMember) -> Sizes:
     slots, placement = member.slots.states, state.placement
     found: dict[str, dict[int, int]] = {}
-    for database in sorted({*member.store.databases(), *placement.sizes}):
+    for database in sorted({*member.store.schema.databases(), *placement.sizes}):
         own, served = slots.slot_map.slots_of(database), slots.served(database)
         if not served or state.database_of(database) != database or own != state.slot_map.slots_of(database):
             continue
-        by_bucket, points = member.store.size_of(database)
+        by_bucket, points = member.store.reads.size_of(database)
         in_files = by_bucket if len(own) > 1 else [sum(by_bucket)]
         sizes = {slot: in_files[slot - own.start] + points * _POINT_BYTES // len(served) for slot in served}
         known = placement.bytes_in(database, served)

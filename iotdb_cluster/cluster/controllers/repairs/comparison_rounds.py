@@ -50,7 +50,7 @@ class ComparisonRounds:
         """False if a comparison has failed. One that is younger than `fresh_ms` is repeated only for a dispute."""
         member = self._member
         begun_ms = member.context.clock.now_ms()
-        databases = member.store.databases()
+        databases = member.store.schema.databases()
         disputed = self._disputes.by_database()
         reaches = {key: self._reaches[key] for key in product(peers, databases) if key in self._reaches}
         fresh = {key for key, reach in reaches.items() if begun_ms - reach.at_ms < fresh_ms}

@@ -112,7 +112,7 @@ async def _compare_soon(member: DataGroupMember, request: DisputeRequest, deadli
 
 async def _read(member: DataGroupMember, request: DisputeRequest, deadline: Deadline) -> DigestPage | ValuePage:
     await member.wait_applied(await member.read_index(deadline), deadline)
-    if not member.store.has_database(request.database):
+    if not member.store.schema.has_database(request.database):
         raise NoReplica(f"{request.database[:200]} is no longer in the data group {request.group}")
     if (request.device or request.action is Action.VALUES) and not is_prefix(request.database, request.device):
         raise MalformedInput(f"{request.device[:200]!r} is no device of {request.database}")

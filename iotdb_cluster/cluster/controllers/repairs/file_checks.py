@@ -68,7 +68,7 @@ def _steps_of_pass(context: Context, groups: DataGroups) -> Iterator[bool]:
     files = [
         (_Position(member.group, file.database, file.min_time), file.directory_path)
         for member in groups
-        for file in member.store.data_files()
+        for file in member.store.files.data_files()
     ]
     files.sort()
     begin = _load_position(context)
@@ -87,16 +87,16 @@ def _steps_of_pass(context: Context, groups: DataGroups) -> Iterator[bool]:
 
 def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
     """Test a whole file of a store: its bytes, and then its content. The store notes the damage."""
-    yield from store.check_file(path)
-    file = store.data_file(path)
+    yield from store.health.check_file(path)
+    file = store.files.data_file(path)
     if file is None:
         return
     try:
         yield from content_steps(disk, store.history.directory, file)
     except Corruption as damage:
         # The store knows decayed bytes already, with their offset. It ignores a file that was merged meanwhile.
-        if isinstance(damage, Miswritten) or path not in store.damaged_paths:
-            store.note_damage(path, damage.what)
+        if isinstance(damage, Miswritten) or path not in store.health.damaged_paths:
+            store.health.note_damage(path, damage.what)
     except MemoryError:
         log.warning(
             "data_file_not_checked", path=path, reason="too little memory", remedy="none: the next pass tries it"
@@ -128,7 +128,7 @@ def replace_if_missing(member: DataGroupMember, path: str) -> None:
     A missing file beside the leftover of a job would make the next start take the catalog for an outdated one.
     """
     disk, full_path = member.context.disk, f"{member.store.history.directory}/{path}"
-    is_needed = not member.is_closed and member.store.data_file(path) is not None
+    is_needed = not member.is_closed and member.store.files.data_file(path) is not None
     if is_needed and not disk.exists(full_path) and disk.free_bytes() >= SPARE_BYTES:
         disk.write_durably(full_path, b"")
 

@@ -116,7 +116,7 @@ class HistoryChecks:
             history = member.store.history
             if history.disputes.by_database():
                 replica.compare_at_ms = min(replica.compare_at_ms, self._context.clock.now_ms() + FIRST_COMPARISON_MS)
-            present = [database for path in member.store.databases() if (database := history.present(path))]
+            present = [database for path in member.store.schema.databases() if (database := history.present(path))]
             known = replica.databases
             replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
             for database in present:
@@ -188,7 +188,7 @@ class HistoryChecks:
 def _save_checksums(member: DataGroupMember) -> None:
     """A replica without others has checksums, too, from the proofs of its jobs."""
     history = member.store.history
-    present = filter(None, map(history.present, member.store.databases()))
+    present = filter(None, map(history.present, member.store.schema.databases()))
     file_count = sum(len(page.files) for database in present for page in database.files.pages)
     # A copy has saved the checksums of files that are not part of the store yet.
     if not history.is_copying and len(history.cache) > KEYS_PER_FILE * file_count:
@@ -199,7 +199,7 @@ def _save_checksums(member: DataGroupMember) -> None:
 def _forget_outdated(member: DataGroupMember) -> None:
     history = member.store.history
     keys: set[bytes] = set()
-    for path in member.store.databases():
+    for path in member.store.schema.databases():
         present = history.present(path)
         if present is not None:
             checksums = history.checksums_of(path, present.widened)

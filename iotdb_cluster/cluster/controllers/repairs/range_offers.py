@@ -132,7 +132,7 @@ class RangeOfferMaker:
     @contextmanager
     def _own_offer(self) -> Iterator[RemoteHistory]:
         store = self._member.store
-        history, snapshot = store.history, store.snapshot()
+        history, snapshot = store.history, store.snapshots.take()
         try:
             offer = RemoteHistory.of_manifest(
                 snapshot.manifest, history.directory, lambda each: history.checksums_of(each.path, each.widened)
@@ -141,7 +141,7 @@ class RangeOfferMaker:
             unknown = tuple(sorted(self._wanted(snapshot.manifest)))
             yield replace(offer, unknown=unknown, is_own=True, has_checksums=has_checksums)
         finally:
-            store.release(snapshot)
+            store.snapshots.release(snapshot)
 
     async def _compared(self, own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
         """A tile is rebuilt, because its period is large. Any other file is if the helper lacks its whole range."""
@@ -170,7 +170,7 @@ class RangeOfferMaker:
     def _rebuildable(self, own: RemoteHistory) -> Iterator[tuple[UnknownRange, DataFile]]:
         """An invalid file may have wrong bounds. In disputed times, a rebuilt file would overwrite this side."""
         store = self._member.store
-        files = {file.digest: file for file in filter(None, map(store.data_file, store.damaged_paths))}
+        files = {file.digest: file for file in filter(None, map(store.files.data_file, store.health.damaged_paths))}
         disputes = store.history.disputes.by_database()
         for unknown in own.unknown if self._may_rebuild else ():
             is_disputed = overlapping([unknown], disputes.get(unknown.database, ()))

@@ -66,7 +66,7 @@ class RangeSearch:
     def _unavailable(self, member: DataGroupMember, others: Sequence[NodeId]) -> Iterator[UnavailableReport]:
         """A damaged range that a member serves is left out. It only waits, for example for room."""
         store = member.store
-        for file in filter(None, map(store.data_file, sorted(store.damaged_paths))):
+        for file in filter(None, map(store.files.data_file, sorted(store.health.damaged_paths))):
             for unknown in store.history.damaged_ranges([file]) - self._served:
                 yield UnavailableReport(
                     NodeId(member.group),

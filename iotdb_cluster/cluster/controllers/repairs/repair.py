@@ -226,10 +226,10 @@ class RepairController:
         for member in self._groups:
             group, store = member.group, member.store
             others = self._other_voters(member.raft.membership)
-            damaged, examined = store.damaged_paths, self._examined.get(group, frozenset())
+            damaged, examined = store.health.damaged_paths, self._examined.get(group, frozenset())
             if damaged - examined and self._repairs[group]:
                 _find_all_damage(store, end)
-                damaged = store.damaged_paths
+                damaged = store.health.damaged_paths
             self._examined[group] = damaged
             for path in sorted(damaged - examined):
                 if not end.done:
@@ -242,12 +242,12 @@ class RepairController:
 
     async def _examine(self, member: DataGroupMember, path: str, others: Sequence[NodeId]) -> None:
         """Log a damaged file. Its checksums tell the store whether it has decayed or is invalid."""
-        damage = str(member.store.damage_of(path))
+        damage = str(member.store.health.damage_of(path))
         if others:
             log.error("data_group_damaged", group=member.group, damage=damage, pulled_from=others)
         else:
             log.error("data_file_damaged", group=member.group, damage=damage, reads="fail if they need it")
-        for _ in member.store.check_file(path):
+        for _ in member.store.health.check_file(path):
             pass
         await self._context.runtime.run_in_turn(partial(replace_if_missing, member, path))
 
@@ -269,7 +269,7 @@ class RepairController:
     def _is_over(self, group: GroupId) -> bool:
         """True if the replica is in use without damage, or if this node has left the group."""
         member = self._groups.get(group)
-        return self._damaged[group].recovered is None and (member is None or member.store.damage is None)
+        return self._damaged[group].recovered is None and (member is None or member.store.health.damage is None)
 
     def _forget(self, group: GroupId) -> None:
         self._damaged.pop(group, None)
@@ -352,7 +352,7 @@ class RepairController:
             damaged.damaged_store = None
             if damaged.damage is not None:
                 move_aside(context.disk, damaged.damage.path)
-            store.install(result.manifest, result.staged)
+            store.jobs.install(result.manifest, result.staged)
         await context.runtime.run_in_turn(partial(self._add, group, damaged.store or self._opened_again(group)))
         self._note_repair(group, source, offer)
 
@@ -443,13 +443,13 @@ class RepairController:
         """The store goes back to the entry of its own offer. The next replica applies the log from there."""
         await self._context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(copy.manifest.format))
         await self._close_replica(member, copy)
-        member.store.install(copy.manifest, copy.staged)
+        member.store.jobs.install(copy.manifest, copy.staged)
 
     def _keep_replaced(self, store: GroupStore, copy: StagedCopy) -> None:
         """These files may have rows that the invalid ones have lost."""
         disk = self._context.disk
         space_limit = SpaceLimit(disk, copy_floor_bytes(self._context))
-        for path in sorted({file.directory_path for file in store.data_files()}.difference(copy.manifest.paths)):
+        for path in sorted({file.directory_path for file in store.files.data_files()}.difference(copy.manifest.paths)):
             keep_aside(disk, f"{store.history.directory}/{path}", space_limit.check)
 
     def _copy(
@@ -532,9 +532,9 @@ class RepairController:
             member.step(TransferLeadership())
         if member.raft.is_leader or member.flushing.is_busy or self._maker.hooks.receiver.is_receiving(group):
             return False
-        if not member.store.stop_ordering():
+        if not member.store.ordering.stop():
             return False
-        if not all(path in copy.staged or member.store.data_file(path) for path in copy.manifest.paths):
+        if not all(path in copy.staged or member.store.files.data_file(path) for path in copy.manifest.paths):
             raise NotClosed("a flush has dropped files that the repair keeps")
         damaged = self._damaged.setdefault(group, DamagedGroup())
         damaged.recovered, damaged.store = recovered, member.store
@@ -568,8 +568,8 @@ class RepairController:
 
 def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
     """Read all files of a store that is damaged again. Otherwise each damaged file would close its replica once."""
-    for file in store.data_files():
-        for _ in store.check_file(file.directory_path):
+    for file in store.files.data_files():
+        for _ in store.health.check_file(file.directory_path):
             if end.done:
                 return
 

@@ -47,7 +47,7 @@ class StartFiles:
     def reports(self) -> tuple[StartFileReport, ...]:
         """The files that wait to be written again, and those that were recently. For any thread."""
         now_ms = self._context.clock.now_ms()
-        of_stores = [damage.path for member in self._groups for damage in member.store.catalog.damage]
+        of_stores = [damage.path for member in self._groups for damage in member.store.health.catalog.damage]
         waiting = [StartFileReport(path, None) for path in (*self._waiting, *of_stores)]
         ages_ms = {path: now_ms - at_ms for path, at_ms in self._rewritten_at_ms.items()}
         return (*waiting, *(StartFileReport(path, age_ms) for path, age_ms in ages_ms.items() if age_ms < REPORTED_MS))
@@ -55,7 +55,7 @@ class StartFiles:
     @property
     def has_damage(self) -> bool:
         """True while `rewrite` has something to do."""
-        return bool(self._waiting) or any(member.store.catalog.has_news for member in self._groups)
+        return bool(self._waiting) or any(member.store.health.catalog.has_news for member in self._groups)
 
     async def check(self, should_stop: Callable[[], bool]) -> None:
         """Read each file once, the small ones first. `should_stop` is asked before each."""
@@ -75,7 +75,7 @@ class StartFiles:
         if self._cluster.member is not None:
             yield self._cluster.member.verify_snapshot, partial(self._note, self._rewrite_snapshot)
         for member in self._groups:
-            for verify in member.store.catalog_checks():
+            for verify in member.store.health.catalog_checks():
                 yield verify, partial(self._note_catalog, member)
         for sequence, length in journal.durable_lengths().items():
             yield partial(journal.verify_segment, sequence, length), partial(self._note_segment, sequence)
@@ -83,7 +83,7 @@ class StartFiles:
     def _note_catalog(self, member: DataGroupMember, damage: Corruption) -> None:
         # The files of a replica are deleted when this node leaves its group.
         if not member.is_closed:
-            member.store.note_catalog_damage(damage)
+            member.store.health.note_catalog_damage(damage)
 
     def _note_segment(self, sequence: int, damage: Corruption) -> None:
         # The log may have removed the segment while it was read.
@@ -103,7 +103,7 @@ class StartFiles:
     def _rewrite_in_turn(self) -> None:
         paths = [path for path, rewrite in self._waiting.items() if rewrite()]
         for member in self._groups:
-            paths += member.store.catalog.take_rewritten()
+            paths += member.store.health.catalog.take_rewritten()
         for path in paths:
             log.warning("file_rewritten", file=path, remedy="nothing is lost; check the disk")
         rewritten = self._rewritten_at_ms | dict.fromkeys(paths, self._context.clock.now_ms())

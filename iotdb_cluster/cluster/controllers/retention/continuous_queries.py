@@ -140,7 +140,7 @@ class ContinuousQueryController:
         for member in self._groups:
             if not member.raft.is_leader:
                 continue
-            for path in member.store.databases():
+            for path in member.store.schema.databases():
                 with suppress(RequestError):  # The changes stay recorded for the next attempt, or the next leader.
                     await self._report(member, path)
 
@@ -162,7 +162,7 @@ class ContinuousQueryController:
             return  # While it is being restored, queries do not find its series.
         due_end = max(ends)
         for _ in range(2):  # The first step takes the changes, and the second one reports them.
-            changes = member.store.changes_of(path)
+            changes = member.store.reads.changes_of(path)
             if changes.has_reported(due_end - 1):
                 return
             if changes.backlog.taken:
@@ -176,7 +176,7 @@ class ContinuousQueryController:
 
     async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
         """They come before the changes, because a DELETE mends only those incomplete ranges that are recorded."""
-        for loss in member.store.losses_of(path):
+        for loss in member.store.reads.losses_of(path):
             state = self._cluster.state
             if supports(state.format, Feature.INCOMPLETE_RANGES) and not state.knows_loss(path, loss):
                 report = plan_of(pipe_payload(SourceDamaged(path, loss)))

@@ -77,10 +77,10 @@ def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) ->
     by_clock = expiry_of(state, base.clock_ms * 1_000_000)
     by_trusted_time = expiry_of(state, base.trusted_ms * 1_000_000)
     for member in groups:
-        for database in member.store.databases():
+        for database in member.store.schema.databases():
             for rule, last in expiry_in(database, by_clock).items():
                 first = expired_for(rule, by_trusted_time) + 1
-                if first <= last and member.store.spans_times(database, first, last):
+                if first <= last and member.store.reads.spans_times(database, first, last):
                     return True
     return False
 
@@ -149,15 +149,15 @@ class ExpiryController:
     def _expire_in(self, member: DataGroupMember, expiry: Mapping[str, int]) -> None:
         slots, store, state = member.slots.states, member.store, self._cluster.state
         due: list[ExpirePlan] = []
-        for path in store.databases():
+        for path in store.schema.databases():
             # The points of a database that is being restored do not expire yet.
             if state.database_of(path) != path or not slots.served(path):
                 continue
             if needs_guard(state, path) and has_ttl(state, path):
                 continue
             plan = expire_plan(state, path, expiry)
-            known = store.device_expiry_of(path)
-            if known.refused or dict(plan.devices) != known.times or store.expires(path, plan.until):
+            known = store.reads.device_expiry_of(path)
+            if known.refused or dict(plan.devices) != known.times or store.reads.expires(path, plan.until):
                 due.append(plan)
         if due:
             # The times belong to the generations that the meta log has here, which may be older than the store's.

@@ -105,10 +105,10 @@ class TimeKeeper:
         expiry = expiry_of(state, clock_ms * 1_000_000)
         times_ms: list[int] = []
         for member in self._groups:
-            for database in member.store.databases():
+            for database in member.store.schema.databases():
                 until = max(expiry_in(database, expiry).values())
-                before = member.store.latest_expired(database)
-                if LEAST_TIME < before < until and member.store.expires(database, until):
+                before = member.store.reads.latest_expired(database)
+                if LEAST_TIME < before < until and member.store.reads.expires(database, until):
                     times_ms.append(clock_ms - (until - before) // state.precision.per_ms)
         return max(times_ms, default=clock_ms)
 

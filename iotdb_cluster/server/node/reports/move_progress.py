@@ -50,9 +50,9 @@ class MoveProgress:
         # A node copies one move after the other, so a move that waits for its turn is not stuck.
         is_advancing = is_copying and progress is not None and not record.copied
         source = self._groups.get(record.move.source)
-        if source is not None and record.decision is None and source.store.has_splits:
+        if source is not None and record.decision is None and source.store.files.has_splits:
             try:
-                source.store.check_split(source.slots.in_slots(record.move.slots))
+                source.store.jobs.check_split(source.slots.in_slots(record.move.slots))
             except DiskNearlyFull:
                 lacks_room = True
             except Busy:

@@ -270,20 +270,20 @@ def _damaged_groups(
     state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
 ) -> tuple[NodeId, ...]:
     """The groups with a damaged file. Those that could not be opened are not among `groups` until they are repaired."""
-    in_use = {NodeId(member.group) for member in groups if member.store.damage is not None}
+    in_use = {NodeId(member.group) for member in groups if member.store.health.damage is not None}
     repairing = {node.identifier for node in state.nodes if is_under_repair(GroupId(node.identifier))}
     return tuple(sorted(in_use | repairing))
 
 
 def _failed_compactions(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
     for member in groups:
-        if (job := member.store.failed_jobs.compaction) is not None:
+        if (job := member.store.health.failed_jobs.compaction) is not None:
             yield FailedJobReport(NodeId(member.group), job.attempts, job.retry_in_ms(now_ms))
 
 
 def _failed_flushes(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
     for member in groups:
-        if (job := member.store.failed_jobs.flush) is not None:
+        if (job := member.store.health.failed_jobs.flush) is not None:
             yield FailedJobReport(NodeId(member.group), job.attempts, job.retry_in_ms(now_ms), member.flushing.is_stuck)
 
 

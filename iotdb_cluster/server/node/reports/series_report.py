@@ -16,20 +16,20 @@ _MOST_PATHS = 3
 
 def series_bytes(groups: DataGroups, tag_keys: TagKeys) -> int:
     """What counts against `series_memory_limit_mb`."""
-    return sum([member.store.series_bytes for member in groups]) + tag_keys.size_bytes
+    return sum([member.store.schema.series_bytes for member in groups]) + tag_keys.size_bytes
 
 
 def series_report(groups: DataGroups, settings: Settings, tag_keys: TagKeys) -> SeriesReport:
     stores = [member.store for member in groups]
     by_path: dict[str, Crowd] = {}
-    for crowd in [crowd for store in stores for crowd in store.crowds()]:
+    for crowd in [crowd for store in stores for crowd in store.schema.crowds()]:
         # A spread database has the same path in several groups.
         known = by_path.get(crowd.path, crowd._replace(series=0, size_bytes=0))
         series = known.series + crowd.series
         by_path[crowd.path] = known._replace(series=series, size_bytes=known.size_bytes + crowd.size_bytes)
     largest = sorted(by_path.values(), key=lambda crowd: -crowd.size_bytes)[:_MOST_PATHS]
     return SeriesReport(
-        count=sum([store.series_count for store in stores]),
+        count=sum([store.schema.series_count for store in stores]),
         size_bytes=series_bytes(groups, tag_keys),
         limit_bytes=settings.series_memory_limit_mb * MIB,
         crowded_paths=tuple([_crowded_path(crowd, tag_keys) for crowd in largest]),

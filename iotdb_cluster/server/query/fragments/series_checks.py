@@ -20,7 +20,7 @@ async def check_series(
     """
     moved = [slot for slot in slots_here(node, member, path) if member.slots.states.state_of(slot).step is not None]
     await check_readable(node, member, moved, deadline)
-    schema = member.store.find(path)
+    schema = member.store.schema.find(path)
     if schema is None:
         if node.cluster.state.database_of(path) is None:
             # Another node may have created the database just now. Only the newest meta log can tell.

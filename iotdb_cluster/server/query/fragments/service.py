@@ -64,9 +64,11 @@ class Fragments:
         member = await self._level(request, context.deadline, request.slots)
         store, patterns, slots = member.store, request.patterns, set(request.slots)
         has_versions = supports(self._node.cluster.state.format, Feature.DEVICE_SCANS)
-        version = store.schema_version if has_versions else None
+        version = store.schema.version if has_versions else None
         if request.listing is None:
-            found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
+            found = [
+                encode_schemas(store.schema.series(each, in_creation_order=True, by_alias=True)) for each in patterns
+            ]
         else:
             listing = decode_listing(request.listing)
             found = [encode_rows(await held_rows(member, each, listing, slots, context)) for each in patterns]
@@ -87,9 +89,9 @@ class Fragments:
     async def changed_times(self, request: calls.ChangesRequest) -> DatabaseChanges | None:
         """None if the group has nothing of the database. Raises `SlotMoving` if a slot cannot be read here."""
         member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
-        has_database = request.database in member.store.databases()
-        backlog = member.store.changes_of(request.database).backlog
-        if losses := member.store.losses_of(request.database):
+        has_database = request.database in member.store.schema.databases()
+        backlog = member.store.reads.changes_of(request.database).backlog
+        if losses := member.store.reads.losses_of(request.database):
             self._node.cluster.ready_state().require(Feature.LOST_FILES)
         check_held(member, request.slots)
         check_known(member, request.slots, request.slot_count)
@@ -217,7 +219,7 @@ class Fragments:
 
 def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.ExtentAnswer:
     """The amount of data that some reads would find in a store."""
-    found = reduce(Extent.with_more, [store.extent(*read) for read in reads], Extent())
+    found = reduce(Extent.with_more, [store.reads.extent(*read) for read in reads], Extent())
     return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
 
 
@@ -229,7 +231,7 @@ async def _aggregate(
     def one_by_one(position: int) -> Aggregator:
         one = series[position]
         read = partial(_open_series, store, one.path, one.data_type)
-        last_point = partial(store.last_point, one.path, one.data_type)
+        last_point = partial(store.reads.last_point, one.path, one.data_type)
         return stored_aggregator(one, position, grid.windows, read, last_point, guard)
 
     with closing(SequentialAggregator([*map(one_by_one, range(len(series)))])) as aggregator:
@@ -258,7 +260,7 @@ def _check_rows(request: calls.RowsRequest) -> None:
 
 def _open_series(store: GroupStore, path: str, data_type: DataType, condition: Filter | None) -> SeriesReader:
     """Open a series. Raises if it was deleted and created again with another type after the caller found it."""
-    reader = store.open_series(path, condition)
+    reader = store.reads.open_series(path, condition)
     if reader.data_type not in (None, data_type):
         reader.close()
         check_not_widened(path, data_type, reader.data_type)

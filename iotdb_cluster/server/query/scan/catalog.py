@@ -182,7 +182,7 @@ class CatalogReader:
             await check_readable(self._node, member, slots, context.deadline, is_strong=context.is_strong)
             for pattern in patterns:
                 context.check()
-                add(pattern, group, member.store.series(pattern, in_creation_order=True, by_alias=True))
+                add(pattern, group, member.store.schema.series(pattern, in_creation_order=True, by_alias=True))
             check_held(member, slots)
             check_known(member, slots, routes.state.slot_map.slot_count)
         asked = [self.finder.ask_for_series(routes, each, routes.patterns[each], routes.slots[each]) for each in remote]

@@ -85,7 +85,7 @@ async def local_schema_stamp(finder: RouteFinder, patterns: Sequence[str]) -> ob
             member = finder.members.find(group)
             if member is None:
                 return None
-            versions.append((await _version_of_group(finder, routes, group), member.store.schema_identity))
+            versions.append((await _version_of_group(finder, routes, group), member.store.schema.identity))
         state = routes.state
         return versions, state.table, state.databases, state.tag_keys.version
 
@@ -97,7 +97,7 @@ async def _version_of_group(finder: RouteFinder, routes: Routes, group: GroupId)
     if member is not None:
         await check_readable(finder.node, member, slots, context.deadline, is_strong=context.is_strong)
         check_known(member, slots, routes.state.slot_map.slot_count)
-        return member.store.schema_version
+        return member.store.schema.version
     version = (await finder.ask_for_series(routes, group, [], slots)).schema_version
     if version is None:
         raise NotReady(f"a member of the data group of header {group} has not applied the upgrade yet: try again")

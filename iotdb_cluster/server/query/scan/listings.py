@@ -118,7 +118,7 @@ async def held_rows(
         return states
 
     def rows(states: GroupSlots, limit: int | None) -> Iterator[Listed]:
-        for number, row in enumerate(islice(member.store.listed(database, listing), limit)):
+        for number, row in enumerate(islice(member.store.schema.listed(database, listing), limit)):
             if not number % _ROWS_PER_CHECK:
                 context.check()
             if member.slots.states is not states:

@@ -53,7 +53,7 @@ def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]
             "to VM snapshots. Run 'iotdb-cluster status' for the remedy"
         )
     for path, generation in sorted(state.unknown_databases.found):
-        if member.store.generation_of(path) == generation:
+        if member.store.schema.generation_of(path) == generation:
             # Its series would pass for those of these databases.
             living = filter(None, (state.database_of(path), *state.databases_below(path)))
             if any(not slots.isdisjoint(state.slot_map.slots_of(database)) for database in living):

@@ -42,7 +42,7 @@ def open_held_devices(
     node: NodeParts, member: DataGroupMember, devices: Collection[str], count: int
 ) -> list[DatabaseReader]:
     """Open devices to read `count` series. Raises `SlotMoving` if the slot of one has left the member's group."""
-    readers = member.store.open_devices(devices, count)
+    readers = member.store.reads.open_devices(devices, count)
     try:
         slot_map = member.slots.states.slot_map
         for reader in readers:
@@ -144,7 +144,7 @@ class Sources:
     def read(self, series: KnownSeries, condition: Filter | None) -> SeriesReader:
         """Open a series of this node."""
         member = self._member(series.group)
-        reader = member.store.open_series(series.path, condition)
+        reader = member.store.reads.open_series(series.path, condition)
         try:
             check_held(member, slots_here(self.node, member, series.path))
         except SlotMoving:
@@ -178,7 +178,7 @@ class Sources:
             return hour_length(StoreSettings(precision=self.context.precision))
         store = self._member(series.group).store
         device = split_series(series.path)[0]
-        readers = store.open_devices([device], 1) if store.has_summaries(device, first, last) else []
+        readers = store.reads.open_devices([device], 1) if store.reads.has_summaries(device, first, last) else []
         if not readers:
             return None
         with closing(readers[0]) as reader:
@@ -204,7 +204,7 @@ class Sources:
     def last_point(self, series: KnownSeries, first: int, last: int) -> tuple[int, Value] | None:
         """The last point of a series of this node between two times, both included."""
         member = self._member(series.group)
-        found = member.store.last_point(series.path, series.data_type, first, last)
+        found = member.store.reads.last_point(series.path, series.data_type, first, last)
         check_held(member, slots_here(self.node, member, series.path))
         return found
 

@@ -13,7 +13,7 @@ from iotdb_cluster.server.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
-from iotdb_cluster.storage.timeseries.store_reads import StoreReads
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.devices import DeviceScan
 
 MANY_DEVICES = 256
@@ -21,25 +21,27 @@ MANY_DEVICES = 256
 
 
 def page_of_store(
-    store: StoreReads, database: str, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]
+    store: GroupStore, database: str, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]
 ) -> DevicePage:
     """The first page of a scan whose devices lie in one database. `check` may stop it between two chunks."""
 
     def page_of(own: DeviceScan) -> DevicePage:
-        scanner = store.scanner(own, check)
+        scanner = store.reads.scanner(own, check)
         read = scanner.page if own.aggregation is None else partial(aggregate_page, scanner, own.aggregation)
         # A scanner looks at the schema and at the points at two moments. A widening between them would hide points.
         while True:
-            widened = store.widened
+            widened = store.schema.widened
             with suppress(TypeChanged):
                 page = read(limits)
-                if store.widened is widened:
+                if store.schema.widened is widened:
                     return page
             check()
 
     device_count = len(scan.devices)
     stored = (
-        store.devices_between(database, scan.first, scan.last, device_count) if device_count >= MANY_DEVICES else None
+        store.reads.devices_between(database, scan.first, scan.last, device_count)
+        if device_count >= MANY_DEVICES
+        else None
     )
     if stored is None:
         return page_of(scan)

@@ -130,7 +130,7 @@ async def _member(parts: NodeParts, node: Node) -> _Member:
 
 def _flush_tasks(node: NodeParts) -> list[tuple[str, int]]:
     groups = [node.groups.serving(GroupId(header)) for header in node.cluster.ready_table().identifiers]
-    working = sum(member.store.is_busy for member in groups if member is not None)
+    working = sum(member.store.jobs.is_busy for member in groups if member is not None)
     return [
         ("total number of flush tasks", working),
         ("number of working flush tasks", working),

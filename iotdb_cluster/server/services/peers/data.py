@@ -48,7 +48,7 @@ class DataService(RaftService):
         if member is None:
             return self._node.readers.open(await self._mirrored.spread_points(asked, condition))
         # A series that does not exist has an empty reader (docs/internals/wire/cluster.md).
-        source = member.store.open_series(asked.path, condition)
+        source = member.store.reads.open_series(asked.path, condition)
         check_held(member, slots_here(self._node, member, asked.path))
         rows = LocalRows(asked.data_type, source, self._node.context.settings.fetch_size)
         return self._node.readers.open(self._mirrored.points(asked, rows))
@@ -81,8 +81,8 @@ class DataService(RaftService):
             value = await self._spread_value(reader, timestamp)
         else:
             member = self._member_here(header)
-            check_type(member.store.find(reader.path), reader.data_type)
-            value = member.store.value_at(reader.path, timestamp)
+            check_type(member.store.schema.find(reader.path), reader.data_type)
+            value = member.store.reads.value_at(reader.path, timestamp)
             check_held(member, slots_here(self._node, member, reader.path))
         return b"" if value is None else encode_value(reader.data_type, value)
 

@@ -75,12 +75,14 @@ def flush_and_order(node, database):
     path = f"root.{database.name}"
 
     def try_to_order():
-        member.store.begin_sweep()
+        member.store.jobs.begin_sweep()
         job = None if member.flushing.is_busy else begin_ordering(member.store, path)
         if job is not None:
             run(job)
-            run(member.store.begin_switch())
-        files = [file for file in member.store.data_files() if file.database == path and file.min_time < 96 * HOUR]
+            run(member.store.ordering.begin_switch())
+        files = [
+            file for file in member.store.files.data_files() if file.database == path and file.min_time < 96 * HOUR
+        ]
         return files and all(file.is_tile for file in files)
 
     async def in_turn():

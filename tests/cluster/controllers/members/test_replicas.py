@@ -46,7 +46,7 @@ def test_a_replica_is_dropped_only_when_no_files_are_pulled_into_its_directory(m
         group=node(10).identifier,
         raft=SimpleNamespace(is_leader=False),
         flushing=SimpleNamespace(is_busy=False),
-        store=SimpleNamespace(stop_ordering=lambda: True),
+        store=SimpleNamespace(ordering=SimpleNamespace(stop=lambda: True)),
     )
     controller = replicas.ReplicaController(context, None, None, maker, None)
     assert controller._is_settled(roster_of(10, 20, 30, replica_num=2), member) is not is_receiving

@@ -29,7 +29,6 @@ from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
-from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.store_jobs import StoreJobs
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
@@ -219,12 +218,12 @@ def read_before_the_index_is_applied(original: Any) -> Any:
 def flush_claims_more_than_it_covers(original: Any) -> Any:
     """The files say that they hold what was applied while they were written."""
 
-    def begin_flush(self: GroupStore, covered: EntryId, context: bytes) -> FlushJob:
+    def begin_flush(self: StoreJobs, covered: EntryId, context: bytes) -> FlushJob:
         job: FlushJob = original(self, covered, context)
         work = job._work
 
         def work_with_a_claim() -> None:
-            job._task.base = replace(job._task.base, covered=self.applied)
+            job._task.base = replace(job._task.base, covered=self._state.applied)
             work()
 
         job._work = work_with_a_claim  # type: ignore[method-assign]
@@ -298,7 +297,7 @@ SNAPSHOT_BUG = _snapshot_forgets_the_deletions()
 def deletions_during_a_flush_are_lost(original: Any) -> Any:
     """What was deleted while a flush was under way is there again when it is over."""
 
-    def keep(self: GroupStore, manifest: Any) -> None:
+    def keep(self: StoreJobs, manifest: Any) -> None:
         self._state.deletions = DeletionList(manifest.deletions)
 
     return keep

@@ -52,7 +52,7 @@ def rest_is_never_copied(original: Any) -> Any:
 
     async def for_rest(self: SourceChooser, record: MoveRecord, progress: CopyProgress) -> MoveSource:
         source = await original(self, record, progress)
-        bulk = progress.replica.store.staging(record.move.number).content()
+        bulk = progress.replica.store.moves.staging(record.move.number).content()
         return source if bulk is None else replace(source, content=bulk, paths=("",) * len(bulk.files), history=None)
 
     return for_rest
@@ -122,7 +122,7 @@ def _staging_record_is_served() -> Bug:
     """A member serves the bulk that it has recorded, and pulls a move again after a start."""
 
     def offer_install(self: FileOffers, install: GroupStep, *, is_paged: bool = False) -> Any:
-        content = self._member.store.staging(install.move).content()
+        content = self._member.store.moves.staging(install.move).content()
         return self._offer_staged(install.move, content, is_paged=is_paged)
 
     second = Bug("logged_move_is_pulled_again", LoggedInstalls, "has_move", lambda self, move: False, 0)

@@ -7,7 +7,7 @@ import structlog
 
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
-from iotdb_cluster.storage.timeseries.store_reads import StoreReads
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unfolded_count, unsummarized_count
 
@@ -15,7 +15,7 @@ log = structlog.get_logger()
 
 
 def write_next_summary(
-    store: StoreReads,
+    store: GroupStore,
     has_room_for: Callable[[int], bool] = lambda size: True,
     check: Callable[[], None] = lambda: None,
 ) -> bool:
@@ -23,35 +23,35 @@ def write_next_summary(
 
     It needs no job of the store, so flushes and compactions go on meanwhile. `check` may stop it by an exception.
     """
-    databases = store.databases()
+    databases = store.schema.databases()
     store.summaries.keep_only(databases)
     return any(_write_next(store, database, has_room_for, check) for database in databases)
 
 
-def unsummarized_files(store: StoreReads) -> int:
+def unsummarized_files(store: GroupStore) -> int:
     """About how many data files of a store wait for a summary."""
     count = 0
-    for database in store.databases():
-        with store.pinned_files(database) as (files, _):
+    for database in store.schema.databases():
+        with store.reads.pinned_files(database) as (files, _):
             count += unsummarized_count(files, store.summaries.coverage(database, files))
     return count
 
 
-def unfolded_files(store: StoreReads) -> int:
+def unfolded_files(store: GroupStore) -> int:
     """How many data files of a store wait for compaction to finish with their partition."""
     count = 0
-    for database in store.databases():
-        with store.pinned_files(database) as (files, _):
+    for database in store.schema.databases():
+        with store.reads.pinned_files(database) as (files, _):
             count += unfolded_count(files)
     return count
 
 
 def _write_next(
-    store: StoreReads, database: str, has_room_for: Callable[[int], bool], check: Callable[[], None]
+    store: GroupStore, database: str, has_room_for: Callable[[int], bool], check: Callable[[], None]
 ) -> bool:
     summaries = store.summaries
     summaries.remove_unusable(database)
-    with store.pinned_files(database) as (files, access):
+    with store.reads.pinned_files(database) as (files, access):
         coverage = summaries.coverage(database, files)
         span = (
             next_span(files, coverage, access.opened.damaged_paths) if has_room_for(summaries.refused_bytes) else None

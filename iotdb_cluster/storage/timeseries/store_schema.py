@@ -1,0 +1,129 @@
+"""Answers questions about the databases and series of a store."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
+from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
+from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
+
+_MATCHED_MAX = 64
+_MATCHED_SERIES_MAX = 10_000
+"""Clients repeat the same statements. Results with more series are not kept."""
+
+
+class StoreSchema:
+    """The databases and series after the last applied entry. Any thread may ask while one thread applies plans."""
+
+    def __init__(self, state: StoreState) -> None:
+        self._state = state
+        self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
+        """The last results of `series`, each with the version of the schema."""
+
+    def databases(self) -> list[str]:
+        """The databases of this data group, sorted."""
+        with self._state.lock:
+            return sorted(self._state.databases)
+
+    def has_database(self, path: str) -> bool:
+        return path in self._state.databases
+
+    def generation_of(self, database: str) -> Generation | None:
+        """None if the database is not here."""
+        found = self._state.databases.get(database)
+        return None if found is None else found.generation
+
+    @property
+    def has_generations(self) -> bool:
+        """True if a database of format 5 is here, or was here since the start."""
+        return self._state.has_generations
+
+    def series(
+        self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False
+    ) -> list[TimeseriesSchema]:
+        """The series that match a path or pattern, sorted by path or by creation. See `matching` for `by_alias`."""
+        key = pattern, in_creation_order, by_alias
+        version = self._state.schema.version
+        known = self._matched.get(key)
+        if known is not None and known[0] is version:
+            return list(known[1])
+        found = self._state.matching(Pattern.parse(pattern), by_alias=by_alias)
+        if in_creation_order:
+            found.sort(key=lambda series: series.created)
+        else:
+            found.sort(key=lambda series: series.schema.path)
+        schemas = [series.schema for series in found]
+        if len(schemas) <= _MATCHED_SERIES_MAX and version is self._state.schema.version:
+            self._matched.put(key, (version, tuple(schemas)))
+        return schemas
+
+    def has_match(self, pattern: str) -> bool:
+        """True if `series` would find any."""
+        with self._state.lock:
+            return self._state.schema.has_match(Pattern.parse(pattern))
+
+    @property
+    def series_count(self) -> int:
+        return self._state.schema.series_count
+
+    @property
+    def series_bytes(self) -> int:
+        """The estimated memory of the series, without their points."""
+        return self._state.schema.size_bytes
+
+    def series_bytes_of(self, database: str) -> int:
+        """A part of `series_bytes`. Measurements that several databases share count for only one of them."""
+        branch = self._state.schema.branches.get(database)
+        return 0 if branch is None else max(0, branch.size_bytes)
+
+    def crowds(self) -> list[Crowd]:
+        """The paths that have most of `series_bytes`."""
+        with self._state.lock:
+            return crowds(self._state.schema)
+
+    def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
+        return listed(self._state.schema, self._state.lock, database, listing)
+
+    @property
+    def version(self) -> int:
+        """A number that changes when a series is created, widened or deleted.
+
+        Replicas with the same series have the same.
+        """
+        with self._state.lock:
+            return self._state.schema.change_count
+
+    @property
+    def identity(self) -> object:
+        """Another object after each change of a series, also of its properties."""
+        return self._state.schema.version
+
+    @property
+    def widened(self) -> WidenedSeries:
+        """Another object after each widening."""
+        with self._state.lock:
+            return self._state.schema.widened
+
+    def find(self, path: str) -> TimeseriesSchema | None:
+        with self._state.lock:
+            found = self._state.schema.find(path)
+        return None if found is None else found.schema
+
+    def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
+        return self._state.schema.kinds_of(devices)
+
+    def has_widened_series(self) -> bool:
+        return self._state.schema.has_widened_series
+
+    def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
+        with self._state.lock:
+            return self._state.schema.kinds_below(path)
+
+    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
+        return self._state.has_series(plan)
