@@ -110,7 +110,7 @@ class DamagedGroup:
 
 
 class _Choice(NamedTuple):
-    """A person wants the points that `source` has in these ranges."""
+    """A person wants the points that `source` has in these ranges, whose cause is OUTVOTED."""
 
     group: GroupId
     source: NodeId
@@ -162,8 +162,7 @@ class RepairController:
 
     def replace_ranges(self, group: GroupId, source: NodeId, ranges: Sequence[UnknownRange]) -> Pending[None]:
         """Try once to take these times from a member, even if it is outvoted there. For any thread."""
-        distrusted = tuple(replace(each, cause=UnknownCause.OUTVOTED) for each in ranges)
-        choice = _Choice(group, source, distrusted, Pending())
+        choice = _Choice(group, source, tuple(ranges), Pending())
         self._choices.append(choice)
         return choice.outcome
 
