@@ -63,3 +63,23 @@ def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history
 
     setup = Setup(nodes=3, replicas=3, limits=limits)
     check(setup, *history, Order(), *absent, damage_and_repair, Points("root.a"), Status())
+
+
+def test_the_store_from_before_a_repair_keeps_no_file_open():
+    """Such a file would keep its room on the disk after the new store has removed it."""
+
+    @step_of
+    def repair(cluster):
+        node = cluster.node(0)
+        store = member_at(node).store
+        opened = store.files.access.opened
+        content_hash(store)
+        assert any(owner is opened._owner for owner, _ in opened._idle._files)
+        path = tiles_at(node)[0]
+        node.disk.flip(path, 10)
+        node.damaged.add(path)
+        store.health.note_damage(path.removeprefix(f"{opened.directory}/"), "a flipped bit")
+        cluster.wait_until(lambda: not node.damaged_files, "the tile is not repaired")
+        assert not any(owner is opened._owner for owner, _ in opened._idle._files)
+
+    check(Setup(nodes=3, replicas=3, limits=LIMITS), *HISTORY, Order(), repair)

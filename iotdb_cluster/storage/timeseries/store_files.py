@@ -75,9 +75,13 @@ class StoreFiles:
         """Count the files as damaged that the catalog names and the directory lacks."""
         self.place.health.damaged.update(missing_files(self.place, self.catalog))
 
+    def close(self) -> None:
+        """Keep no file open between two readers. The node's cache would hold it, with its room, after its removal."""
+        self.access.opened.close()
+
     def drop(self) -> None:
         """Close all files, and remove the whole directory."""
-        self.access.opened.close()
+        self.close()
         self.place.empty_directories.close()
         self.place.disk.remove_directory(self.place.directory)
 
