@@ -21,7 +21,7 @@ class Wait(StrEnum):
     READERS = "readers"
     """A query, a backup or another node still reads their files."""
     DAMAGE = "damage"
-    """Compaction leaves their files alone, because one of the database is damaged, or their last job has failed."""
+    """Compaction leaves their files alone, because they are damaged, or their last job has failed."""
     LOG = "log"
     """The replica refuses inserts from its leader, so the deletions after them have not arrived."""
 

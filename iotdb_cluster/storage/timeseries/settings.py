@@ -45,7 +45,7 @@ class StoreSettings:
     least_ordering_partitions: int = 4
     """A span of less than a day is ordered only if it has so many partitions."""
     ordering_bytes: int = 1_024 * MIB
-    """No ordered partition is larger, because one damaged file makes a repair fetch all of it."""
+    """No ordered partition is larger, because one missed late point makes a snapshot fetch all of it."""
     tile_cells: int = 3 << 23
     """About the size of a tile. A late point or a deletion has a whole one written again."""
     tile_group_rows: int = 32_768

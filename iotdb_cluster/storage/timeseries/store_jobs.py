@@ -285,24 +285,15 @@ class StoreJobs:
         """The space that deleted points still take, and why. For any thread."""
         with self._state.lock:
             databases = list(self._state.databases.values())
-        return self._space.waiting(self._without_damage(databases), reclaim)
+        unusable = self._files.place.health.unusable
+        return self._space.waiting([Usable(database, unusable) for database in databases], reclaim)
 
     def _usable_databases(self) -> list[Usable]:
         """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
-        undamaged = self._without_damage([databases[path] for path in sorted(databases) if path not in unnamed])
-        if not self._reserved_paths:
-            return undamaged
-        return [replace(usable, paused=usable.paused | self._reserved_paths) for usable in undamaged]
-
-    def _without_damage(self, databases: Iterable[Database]) -> list[Usable]:
-        """Only the files that are newer than all damaged ones of their database may be compacted."""
-        least_versions: dict[str, float] = {}
-        for file in filter(None, map(self._files.data_file, list(self._files.place.health.damaged))):
-            least_versions[file.database] = max(file.version + 1, least_versions.get(file.database, -inf))
-        paused = self._health.failed_jobs.paused
-        return [Usable(database, least_versions.get(database.path, -inf), paused) for database in databases]
+        paused = self._files.place.health.unusable | self._reserved_paths
+        return [Usable(databases[path], paused) for path in sorted(databases) if path not in unnamed]
 
     def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]

@@ -87,7 +87,10 @@ class StoreOrdering:
             deletions = deletions_of(database, present.all_deletions)
 
             def is_allowed(due: DueSpan) -> bool:
-                if _is_expiring(due, present.owner) or self.is_disputed(due.files) or not self._are_usable(due.files):
+                if _is_expiring(due, present.owner) or self.is_disputed(due.files):
+                    return False
+                # A file may cross the span. A plan that `_holds` refuses for its other times would be chosen for ever.
+                if not self._are_usable(present.files.between(*span_of(due.files))):
                     return False
                 if not due.is_of_earlier_release:
                     return True
@@ -109,9 +112,7 @@ class StoreOrdering:
         return replace(limits, swept_version=max(self._jobs.swept_version, by_flushes))
 
     def _are_usable(self, files: Sequence[DataFile]) -> bool:
-        paused = self._files.place.health.failed_jobs.paused
-        damaged = self._files.place.health.damaged
-        return not any(file.directory_path in paused or file.directory_path in damaged for file in files)
+        return self._files.place.health.unusable.isdisjoint(file.directory_path for file in files)
 
     # -- writing
 

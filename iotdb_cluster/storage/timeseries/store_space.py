@@ -93,7 +93,7 @@ class StoreSpace:
         for page in (page for page in database.files.pages if deletions and page.unsurveyed):
             near = [each for each in deletions if each.hides_in(page.least_clean, page.min_time, page.max_time)]
             for file in page.unsurveyed if near else ():
-                if file.version >= usable.least_version and hiding_in(file, near):
+                if usable.allows(file) and hiding_in(file, near):
                     yield file
 
     def waiting(self, databases: Sequence[Usable], reclaim: Reclaim) -> Iterator[WaitingSpace]:

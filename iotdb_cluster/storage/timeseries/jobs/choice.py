@@ -31,21 +31,20 @@ _FILES_PER_STEP = 256
 
 @dataclass(frozen=True, slots=True)
 class Usable:
-    """A database that may be compacted. Its files before `least_version` may not, because one of them is damaged."""
+    """A database that may be compacted."""
 
     database: Database
-    least_version: float = -inf
-    paused: frozenset[str] = frozenset()
-    """The paths of the files whose last job has failed, and may not be repeated yet."""
+    paused: frozenset[str]
+    """The paths of the files that are damaged, are being ordered, or wait after a failed job."""
 
     def allows(self, file: DataFile) -> bool:
         """True if a job may take this file alone."""
-        return file.version >= self.least_version and file.directory_path not in self.paused
+        return file.directory_path not in self.paused
 
     def least_version_in(self, partition: Partition) -> float:
         """No merge may reach across a paused file. The newer files of its partition are still merged."""
         files = self.database.files.between(*partition.span) if self.paused else ()
-        return max([self.least_version, *[file.version + 1 for file in files if file.directory_path in self.paused]])
+        return max([file.version + 1 for file in files if not self.allows(file)], default=-inf)
 
 
 class _IndexMissing(Exception):

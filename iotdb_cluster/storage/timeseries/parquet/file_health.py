@@ -16,3 +16,8 @@ class FileHealth:
     invalid: set[str] = field(default_factory=set)
     """The damaged files whose bytes have agreed with their checksums since. The disk is not to blame for them."""
     failed_jobs: FailedJobs = field(default_factory=FailedJobs)
+
+    @property
+    def unusable(self) -> frozenset[str]:
+        """The files that no job may take now, because they are damaged, or their last job has failed."""
+        return self.failed_jobs.paused.union(self.damaged.copy())
