@@ -1,7 +1,13 @@
 """Each running replica has another damaged tile of the same span."""
 
+from dataclasses import replace
+from itertools import count
+
 import pytest
 
+from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
+from iotdb_cluster.types.periods import Checksum
 from tests.sim.stories.background import Flush, Status, TurnOff
 from tests.sim.stories.ordering import Order
 from tests.sim.stories.questions import Points
@@ -23,6 +29,19 @@ HISTORY_OF_KINDS = [
 LIMITS_OF_KINDS = LIMITS | {"partition_cells": 72, "band_columns": 2, "band_points": 1_000, "kind_cells": 1}
 
 
+@pytest.fixture
+def distinct_footers(monkeypatch):
+    """Real replicas flush at different entries, so their tiles have different digests."""
+    plan_of = StoreDirectory.plan
+    numbers = count()
+
+    def numbered_plan(*arguments):
+        plan = plan_of(*arguments)
+        return replace(plan, origin={**plan.origin, "number": next(numbers)})
+
+    monkeypatch.setattr(StoreDirectory, "plan", numbered_plan)
+
+
 def member_at(node):
     (member,) = [member for member in node.node.groups if member.store.schema.has_database("root.a")]
     return member
@@ -38,7 +57,7 @@ def tiles_at(node):
 @pytest.mark.parametrize(
     ("history", "limits"), [(HISTORY, LIMITS), (HISTORY_OF_KINDS, LIMITS_OF_KINDS)], ids=["bands", "kinds"]
 )
-def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history, limits):
+def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history, limits, distinct_footers):
     @step_of
     def damage_and_repair(cluster):
         nodes = [node for node in cluster.serving if node.is_alive]
@@ -47,6 +66,7 @@ def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history
         for number, node in enumerate(nodes):
             path = tiles[number].pop(number)
             if not absent:
+                member_at(node).store.history.cache.save(node.disk.free_bytes())
                 cluster.kill(node)
             node.disk.flip(path, 10)
             node.damaged.add(path)
@@ -83,3 +103,21 @@ def test_the_store_from_before_a_repair_keeps_no_file_open():
         assert not any(owner is opened._owner for owner, _ in opened._idle._files)
 
     check(Setup(nodes=3, replicas=3, limits=LIMITS), *HISTORY, Order(), repair)
+
+
+def test_tiles_that_differ_from_their_twins_are_reported_and_wait_for_the_third_replica(distinct_footers, monkeypatch):
+    monkeypatch.setattr(PeriodChecksums, "stored_in", lambda checksums, tile: Checksum(1, 1))
+
+    @step_of
+    def damage_and_wait(cluster):
+        nodes = [node for node in cluster.serving if node.is_alive]
+        for number, node in enumerate(nodes):
+            path = tiles_at(node)[number]
+            node.disk.flip(path, 10)
+            node.damaged.add(path)
+        cluster.wait_until(lambda: all(node.node.report().unavailable_ranges for node in nodes), "no range is named")
+        cluster.heal()
+        cluster.wait_until(lambda: not any(node.damaged_files for node in nodes), "the tiles are not repaired")
+
+    setup = Setup(nodes=3, replicas=3, limits=LIMITS_OF_KINDS)
+    check(setup, *HISTORY_OF_KINDS, Order(), TurnOff(2), damage_and_wait, Points("root.a"), Status())
