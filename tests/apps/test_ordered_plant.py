@@ -232,6 +232,13 @@ def test_a_tile_that_is_set_aside_costs_only_its_points_and_a_merge_brings_them_
         assert plant.points == points_at(plant)
 
 
+def test_the_loss_of_a_tile_names_its_series(plant):
+    plant.node.stop()
+    flip(next(path for path, tile in plant.tiles().items() if tile.series.first_measurement == "w3"), 0.1)
+    done = command("check", plant.node.directory, "--set-aside")
+    assert "only of the device root.plant.line1.wide and measurements from w3 to w5. " in done.out
+
+
 @pytest.mark.parametrize("damaged", ["manifest", "files-*", "schema-*"])
 def test_the_rescue_keeps_every_point_without_a_part_of_the_catalog(plant, other, tmp_path, damaged):
     """Nothing is deleted but a series, because deleted points may return."""

@@ -5,6 +5,7 @@ from datetime import UTC
 from pathlib import Path
 
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.messages.wording import counted
@@ -40,9 +41,25 @@ def rows_of_file(file: DataFile, precision: Precision) -> str:
     """What a database lacks without one of its files."""
     first, last = (timestamp_text(time, precision) for time in (file.min_time, file.max_time))
     return (
-        f"{counted(file.rows, 'row')} of {file.database} from {first} to {last}. "
+        f"{counted(file.rows, 'row')} of {file.database} from {first} to {last}{_series_of(file)}. "
         "In that time range, values that these rows had overwritten may return"
     )
+
+
+def _series_of(file: DataFile) -> str:
+    """A tile has weeks of only some series. Its times alone would suggest a far greater loss."""
+    series = file.series
+    if series is None or not file.is_tile:
+        return ""
+    devices = _range_text("device", series.first_device, series.last_device)
+    measurements = _range_text("measurement", series.first_measurement, series.last_measurement)
+    return f", only of {devices} and {measurements}"
+
+
+def _range_text(noun: str, first: str, last: str) -> str:
+    if first == last:
+        return f"the {noun} {current_path_text(first)}"
+    return f"{noun}s from {current_path_text(first)} to {current_path_text(last)}"
 
 
 def timestamp_text(time: int, precision: Precision) -> str:
