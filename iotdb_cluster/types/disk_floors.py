@@ -1,4 +1,4 @@
-"""The free disk below which each kind of work stops. All of these floors follow from `disk_reserve_mb`."""
+"""The free disk below which each kind of work stops."""
 
 from dataclasses import dataclass
 from functools import cache
@@ -6,10 +6,13 @@ from typing import Self
 
 from iotdb_cluster.types.helpers.sizes import MIB
 
+SMALL_FILES_FLOOR_BYTES = 8 * MIB
+"""With less, checks and repairs write no small files, because a write that fails would stop the node."""
+
 
 @dataclass(frozen=True, slots=True)
 class DiskFloors:
-    """Amounts of free disk, in the order in which a filling disk reaches them."""
+    """The floors that follow from `disk_reserve_mb`, in the order in which a filling disk reaches them."""
 
     ample_bytes: int
     """Work that only saves time later must leave so much, such as keeping the log for an absent member."""

@@ -83,7 +83,7 @@ def test_a_backup_that_meets_a_damaged_schema_succeeds(server, tmp_path, fault):
 
 def test_without_room_the_node_reports_the_damage_and_waits(frequent_checks, server, monkeypatch):
     with monkeypatch.context() as full_disk:
-        full_disk.setattr(start_files, "SPARE_BYTES", 2**62)
+        full_disk.setattr(start_files, "SMALL_FILES_FLOOR_BYTES", 2**62)
         damage(server, "identity", flip)
         wait_for(lambda: server.node.report().start_files, "the damage is found")
         assert "Do not stop the node" in status(server)

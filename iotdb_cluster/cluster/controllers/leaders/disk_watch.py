@@ -9,6 +9,7 @@ from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.storage.logstore.trial import trial_sync_ms
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.links import DiskSpeed
 from iotdb_cluster.types.status.report import DiskReport
@@ -69,7 +70,8 @@ class DiskWatch:
         The trial runs in the background, because a slow sync in a turn would delay heartbeats.
         """
         context = self._context
-        if self._is_trial_running or context.disk.free_bytes() < max(1, context.settings.disk_reserve_mb) * MIB:
+        floor_bytes = max(MIB, DiskFloors.of_mb(context.settings.disk_reserve_mb).reserve_bytes)
+        if self._is_trial_running or context.disk.free_bytes() < floor_bytes:
             return
         self._is_trial_running = True
         context.submit(self._run_trial)

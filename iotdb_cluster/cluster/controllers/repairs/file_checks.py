@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.repairs.start_files import SPARE_BYTES
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
@@ -31,6 +30,7 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.disk_floors import SMALL_FILES_FLOOR_BYTES
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 
@@ -129,7 +129,7 @@ def replace_if_missing(member: DataGroupMember, path: str) -> None:
     """
     disk, full_path = member.context.disk, f"{member.store.history.directory}/{path}"
     is_needed = not member.is_closed and member.store.files.data_file(path) is not None
-    if is_needed and not disk.exists(full_path) and disk.free_bytes() >= SPARE_BYTES:
+    if is_needed and not disk.exists(full_path) and disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES:
         disk.write_durably(full_path, b"")
 
 
@@ -146,5 +146,8 @@ def _load_position(context: Context) -> _Position | None:
 
 def _save_position(context: Context, position: _Position) -> None:
     """A write that fails would stop the node, so a nearly full disk keeps the old position."""
-    if supports(context.runtime.journal.format, Feature.CHECK_POSITION) and context.disk.free_bytes() >= SPARE_BYTES:
+    if (
+        supports(context.runtime.journal.format, Feature.CHECK_POSITION)
+        and context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES
+    ):
         context.disk.write_durably(POSITION_FILE, json.dumps(position).encode())

@@ -15,7 +15,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.disk_floors import SMALL_FILES_FLOOR_BYTES
 from iotdb_cluster.types.status.report import StartFileReport
 
 log = structlog.get_logger()
@@ -25,8 +25,6 @@ REPORTED_MS = 7 * 24 * 3_600_000
 
 REPORTED_MAX = 16
 
-SPARE_BYTES = 8 * MIB
-"""A file is written again only if this much stays free, because a write that fails would stop the node."""
 
 Rewrite = Callable[[], bool]
 """Writes a file again, or begins to, in a turn. It returns true once the damaged file no longer counts."""
@@ -128,4 +126,4 @@ class StartFiles:
         return not journal.needs(sequence)
 
     def _has_room(self) -> bool:
-        return self._context.disk.free_bytes() >= SPARE_BYTES
+        return self._context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES
