@@ -83,7 +83,7 @@ def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(flushes):
     assert not flushes
     scene.run_ms(15_000)
     assert [1, 1, 1] == list(map(len, flushes.values()))
-    assert not any(store.memory_bytes for store in flushes)
+    assert not any(member.store.memory_bytes for node in scene.nodes for member in node.node.groups)
 
 
 def rows_in_files(scene: Scene) -> set[int]:
