@@ -1,9 +1,14 @@
 """Each of three stopped replicas has a damaged data file."""
 
 import shutil
+from contextlib import closing
 
 import pytest
 
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries.history.disputes import Disputes
+from iotdb_cluster.types.disputes import Verdict
+from iotdb_cluster.types.spans import MarkedSpan
 from tests.apps.backup.conftest import Server, command
 from tests.damage.faults import flip, remove
 from tests.damage.history import points_of
@@ -66,6 +71,24 @@ def test_the_rescue_loses_and_names_only_the_range_that_no_directory_has(stopped
     done = rescue(directories)
     assert (1, 1) == (done.status, done.out.count("lost: 1 row of root.a")), done.out + done.err
     assert {key: value for key, value in stopped[1].items() if key[1] != 1} == restored_points(tmp_path, "rescued")
+
+
+def note_dispute(directory, *, is_outvoted):
+    times = (MarkedSpan(2, 2),)
+    with closing(RealDisk(directory)) as disk:
+        disputes = Disputes(disk, f"data/{data_files(directory)[0].parents[1].name}")
+        disputes.add("root.a", times)
+        disputes.record("root.a", Verdict(outvoted=times if is_outvoted else ()), is_durable=True)
+
+
+@pytest.mark.parametrize("is_outvoted", [False, True])
+@pytest.mark.parametrize("count", [1, 2])
+def test_the_rescue_saves_one_side_of_a_dispute_and_says_so(count, is_outvoted, stopped, directories, tmp_path):
+    for directory in directories:
+        note_dispute(directory, is_outvoted=is_outvoted)
+    done = rescue(directories[:count])
+    assert 1 == done.out.count("uncertain: replicas of root.a differed from 1970-01-01T00:00:00.002"), done.out
+    assert stopped[1] == restored_points(tmp_path, "rescued")
 
 
 def test_a_replica_gives_up_only_a_damaged_file_that_a_person_names(directories):

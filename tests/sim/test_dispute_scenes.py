@@ -3,10 +3,14 @@
 from datetime import UTC, datetime
 from unittest.mock import Mock
 
+import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.backups import back_up
+from iotdb_cluster.apps.backup.places import open_place, scratch_disk
+from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
+from iotdb_cluster.apps.backup.publishing import Publisher
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.errors import RequestError
 from tests.sim.cluster.backup_calls import BackupCalls
@@ -191,6 +195,19 @@ def test_a_backup_warns_and_has_the_points_of_the_majority(tmp_path):
     assert any("'iotdb-cluster resolve'" in call.args[0] for call in progress.say.call_args_list)
     scene.calls.restore(tmp_path, DATABASE, "root.saved")
     assert [(TIME, scene.right.decode())] == scene.rows(f"SELECT v FROM root.saved.d0 WHERE time = {TIME}")
+
+
+def test_publish_warns_and_has_the_points_of_the_majority(tmp_path):
+    scene = DisputeScene().begin().flip()
+    scene.until(lambda: scene.is_outvoted(scene.flipped))
+    progress = Mock()
+    source = RunningCluster(scene.calls, {scene.group: scene.ids[scene.flipped]})
+    with open_place(str(tmp_path), "a published copy", (RECORDS,), to_write=True) as place, scratch_disk() as scratch:
+        Publisher(source, PublishedCopy(place), scratch, progress).publish(DATABASE)
+    assert any("'iotdb-cluster resolve'" in call.args[0] for call in progress.say.call_args_list)
+    values = {value for path in tmp_path.rglob("*.parquet") for value in pq.read_table(path)["v"].to_pylist()}
+    assert scene.right.decode() in values
+    assert WRONG.decode() not in values
 
 
 @pytest.mark.long

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import chain
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.checking import CheckPlan
-from iotdb_cluster.apps.backup.parts import OfferedPart, Part
+from iotdb_cluster.apps.backup.parts import OfferedPart, Part, warn_of_disputes
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
 from iotdb_cluster.apps.backup.rows import files_by_period
@@ -21,9 +21,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     costs_rows,
 )
-from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.periods import Checksum
-from iotdb_cluster.types.precision import Precision
 
 _READS_ALL = CheckPlan()
 
@@ -50,7 +48,7 @@ def back_up(
         database = _DatabaseCopy(archive, path, earlier, checks, progress)
         if offered := source.use(path, database.copy):
             found[path] = [database.saved[part] for part in offered]
-            _warn_of_disputes(path, offered, state.precision, progress)
+            warn_of_disputes(path, offered, state.precision, progress)
     for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
         state = state.without_database(path)
@@ -62,18 +60,6 @@ def back_up(
     generation = BackupGeneration(archive.next_name(now), state, found)
     archive.save(generation)
     return generation
-
-
-def _warn_of_disputes(database: str, parts: Sequence[OfferedPart], precision: Precision, progress: Progress) -> None:
-    spans = [span for part in parts if part.history is not None for span in part.history.disputed_in(database)]
-    if not spans:
-        return
-    times = min(span.first for span in spans), max(span.last for span in spans)
-    first, last = (time_text(time, UTC, precision) or str(time) for time in times)
-    progress.say(
-        f"warning: replicas of {database} differ between {first} and {last}, and this backup has only one side. "
-        "Run 'iotdb-cluster resolve', and then make another backup"
-    )
 
 
 def _lacking(archive: Archive, database: str, files: Iterable[DataFile]) -> list[DataFile]:

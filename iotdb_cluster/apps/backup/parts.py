@@ -5,7 +5,9 @@ The parts stay apart, because the numbers of deletions and the versions of files
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC
 
+from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
@@ -20,12 +22,13 @@ from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
+from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 ALL_BUCKETS = frozenset(range(BUCKETS))
 
@@ -113,3 +116,15 @@ def incomplete_records(state: MetaState, path: str, parts: Sequence[Part], targe
     records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
     records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}
     return tuple(record.moved_to(target) for record in records.values())
+
+
+def warn_of_disputes(database: str, parts: Sequence[OfferedPart], precision: Precision, progress: Progress) -> None:
+    spans = [span for part in parts if part.history is not None for span in part.history.disputed_in(database)]
+    if not spans:
+        return
+    times = min(span.first for span in spans), max(span.last for span in spans)
+    first, last = (time_text(time, UTC, precision) or str(time) for time in times)
+    progress.say(
+        f"warning: replicas of {database} differ between {first} and {last}, and this copy has only one side. "
+        "Run 'iotdb-cluster resolve', and then repeat this command"
+    )

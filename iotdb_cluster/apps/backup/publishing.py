@@ -23,7 +23,7 @@ from iotdb_cluster.apps.backup.expired_points import (
     rounded_measurements,
     with_expired_rows,
 )
-from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in
+from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in, warn_of_disputes
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.apps.backup.published_devices import PublishedDevices
@@ -127,6 +127,7 @@ class Publisher:
                 assert rounded.name not in update.exact, "such integers have a column of their own"
                 update.exact.add(rounded.name)
                 update.form = new_form(exact=update.exact)
+        warn_of_disputes(path, parts, self.source.state.precision, self.progress)
         for name in sorted(update.exact):
             self.progress.say(
                 f"{path}: {name_of(name)} has integers that a column of decimals would round. So its INT64 series and "

@@ -14,7 +14,7 @@ from iotdb_cluster.apps.backup.parts import OfferedPart, content_in, has_databas
 from iotdb_cluster.apps.backup.rescue.damaged_group import GroupRescue
 from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta, rescue_meta
 from iotdb_cluster.apps.backup.rescue.directory import read_directory
-from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
+from iotdb_cluster.apps.backup.rescue.findings import RescueFindings, timestamp_text
 from iotdb_cluster.apps.backup.rescue.ranges import RangeRescue
 from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_log, meta_state_of, replicas_in
 from iotdb_cluster.apps.backup.rescue.scratch_store import ReplayedGroup, ScratchStore, link_files
@@ -109,7 +109,21 @@ class StoppedNodes:
             ):
                 self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
             parts += self._use_region(path, group, frozenset(region), work)
+            self._note_disputes(path, group)
         return parts
+
+    def _note_disputes(self, path: str, group: GroupId) -> None:
+        """Only a person may choose a side, but a backup can hold only one."""
+        replicas = [self._newest[group], *self._readable(group)]
+        spans = [span for each in replicas for span in each.history.disputes.by_database().get(path, ())]
+        if not spans:
+            return
+        first = timestamp_text(min(span.first for span in spans), self.state.precision)
+        last = timestamp_text(max(span.last for span in spans), self.state.precision)
+        self.findings.note_uncertain(
+            f"replicas of {path} differed from {first} to {last}, and this backup has only one side. "
+            "Keep the directories. To compare the sides, back each up by itself into another destination"
+        )
 
     def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
         """Take the buckets from the newest replica that has all their points, by itself or with the others."""
