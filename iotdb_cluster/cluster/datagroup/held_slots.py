@@ -146,7 +146,7 @@ def check_served(states: GroupSlots, database: str | None, named: Sequence[Slot]
         at = bisect_left(named, slots[0])
         slots = () if at < len(named) and named[at] in slots else slots
     for slot in slots:
-        if not states.state_of(slot).is_serving:
+        if slot not in states.serving:
             of = database or "a spread database"
             raise SlotMoving(f"slot {slot} of {of} moves or has moved: this data group does not serve it")
 

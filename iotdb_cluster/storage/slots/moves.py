@@ -262,7 +262,12 @@ class GroupSlots:
         return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_held]
 
     def served(self, database: str) -> list[Slot]:
-        return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_serving]
+        return [slot for slot in self.slot_map.slots_of(database) if slot in self.serving]
+
+    @cached_property
+    def serving(self) -> frozenset[Slot]:
+        """The slots that accept reads and writes. Each write to a spread database looks up many of them."""
+        return frozenset([slot for slot, state in self.known.items() if state.is_serving])
 
     def after_adoption(self, adoption: Adoption) -> "GroupSlots":
         """Only databases that are new here count, so a late or repeated entry has no effect."""
