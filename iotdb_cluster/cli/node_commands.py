@@ -181,10 +181,10 @@ def install(
     if directory is None:
         say("\n".join(Installation().add_units()) or "the Debian package has installed the user and the units")
     else:
+        say("\n".join(Installation().add_node(directory)))
         say(
-            "\n".join(
-                [*Installation().add_node(directory), f"next: for a node of a new cluster, run '{START_COMMAND}'"]
-            )
+            f"next: run '{START_COMMAND}'. But if this node replaces a dead one that had another address, "
+            "follow 'Adding or replacing a machine' in docs/deploy.md"
         )
 
 

@@ -121,6 +121,13 @@ def test_only_the_authority_of_an_installed_node_is_public():
     assert {"tls": 0o755, "tls/ca.pem": 0o644} | secret == modes_in(CONF)
 
 
+def test_the_step_after_install_also_fits_a_node_that_joins():
+    run("init", "127.0.0.2", "127.0.0.3", "--systemd")
+    output = run("install", "127.0.0.3")
+    assert "next: run 'systemctl enable --now iotdb-cluster'" in output
+    assert "'Adding or replacing a machine' in docs/deploy.md" in output
+
+
 def test_an_installed_node_and_edited_units_are_never_replaced():
     run("install")
     unit = Path("machine/etc/systemd/system/iotdb-backup.timer")

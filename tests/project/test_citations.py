@@ -21,6 +21,7 @@ QUOTED_BY_RELEASES = {
     "corrections.md": ["Change a type", "Correct a factor", "Remove values", "Rename or move a device"],
     "deploy.md": ["Adding or replacing a machine", "If an address changes", "With systemd"],
     "failures.md": ["A full disk", "Too many series"],
+    "guide/change-nodes.md": ["Replace a dead machine"],
     "nodes.md": ["If a change runs out of room"],
     "older-releases.md": ["Dropping a database"],
     "operate.md": ["A full disk", "If a change runs out of room", "Too many series"],

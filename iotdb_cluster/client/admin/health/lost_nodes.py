@@ -6,6 +6,8 @@ from iotdb_cluster.storage.slots.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.status.report import group_name
 
+_WITH_SYSTEMD = "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md in place of 'replace'"
+
 
 def remedy_for_loss(survey: Survey, node: Node) -> str:
     """Sentences without the last full stop."""
@@ -24,10 +26,13 @@ def remedy_for_loss(survey: Survey, node: Node) -> str:
         return f"{situation}. Remove the old one: '{removal} --identifier {node.identifier}'"
     replacement = f"{situation}. If it is lost for good, run 'iotdb-cluster replace {node.identifier}' on a new machine"
     if is_needed:
-        return f"{replacement}: without one, fewer nodes than replicas would be left"
+        return f"{replacement}: without one, fewer nodes than replicas would be left. {_WITH_SYSTEMD}"
     if is_worth_replacing(survey, node):
         zone = zones_in(survey)[node.identifier]
-        return f"{replacement} in the zone {zone}. After '{removal}' instead, the loss of a zone could stop the cluster"
+        return (
+            f"{replacement} in the zone {zone}. After '{removal}' instead, the loss of a zone could stop the cluster. "
+            f"{_WITH_SYSTEMD}"
+        )
     return f"{situation}. If it is lost for good, run '{removal}'"
 
 
