@@ -5,7 +5,7 @@ from dataclasses import replace
 from iotdb_cluster.cluster.datagroup import held_slots, moves
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
 from iotdb_cluster.storage.slots.hashing import slot_of
-from iotdb_cluster.storage.timeseries import store, store_moves
+from iotdb_cluster.storage.timeseries import store_jobs, store_moves
 from iotdb_cluster.storage.timeseries.jobs.move_content import of_buckets
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from tests.sim.bugs.group.bugs import Bug
@@ -42,7 +42,7 @@ def _bug(owner, attribute, replacement, budget, also=None):
     return Bug(replacement.__name__, owner, attribute, replacement, budget, also)
 
 
-_BEFORE_THE_FLUSH = _bug(store, "own_files", mixed_files_are_left_behind, 0)
+_BEFORE_THE_FLUSH = _bug(store_jobs, "own_files", mixed_files_are_left_behind, 0)
 
 BUGS = [
     _bug(GroupStore, "release_buckets", released_buckets_stay, 40),
