@@ -8,8 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import psutil
-import pyarrow as pa
-import pyarrow.parquet as pq
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
@@ -23,7 +21,8 @@ from tests.process.test_returns import OF_THE_NODE
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 
-DAYS = 4
+DAYS = 3
+"""A fourth flush would begin a merge of all days into one file."""
 REPAIR_TIMEOUT_S = 90
 AFTER_SPAN = times_of(32)[0]
 
@@ -69,10 +68,9 @@ def plant(scene, is_ordered, tmp_path, monkeypatch):
 
 
 def file_of_day(node, day):
-    def has_day(path):
-        return times_of(day)[0] in pq.read_table(path, columns=["time"])["time"].cast(pa.int64()).to_numpy()
-
-    (path,) = filter(has_day, data_files(node).values())
+    files = files_before(node.directory, AFTER_SPAN)
+    whole_day = (times_of(day)[0], times_of(day)[-1])
+    (path,) = [path for path, file in files.items() if (file.min_time, file.max_time) == whole_day]
     return path
 
 
