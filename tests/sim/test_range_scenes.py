@@ -104,6 +104,20 @@ def test_three_replicas_that_start_with_damage_serve_other_times_and_repair_each
     scene.compare_all_replicas()
 
 
+def test_a_repaired_replica_keeps_its_files_open_between_readers():
+    scene = plant()
+    node = scene.nodes[0]
+    damage(scene, node, 0)
+    scene.until(lambda: are_undamaged(scene.nodes))
+
+    files = replica_at(scene, node).store.files
+    path = next(files.data_files()).directory_path
+    with files.access.opened.borrow(path, lambda: None, tuple) as first:
+        pass
+    with files.access.opened.borrow(path, lambda: None, tuple) as second:
+        assert first is second
+
+
 def test_two_survivors_repair_each_other_while_both_damaged_ranges_are_being_written(monkeypatch):
     offer_store = FileOffers.offer_store
 

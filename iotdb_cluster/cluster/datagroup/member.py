@@ -287,7 +287,6 @@ class DataGroupMember(RaftMember):
 
     def close(self) -> None:
         super().close()
-        self.store.files.close()
         self.log_keeper.archive.clear()
 
     def flush_soon(self) -> None:

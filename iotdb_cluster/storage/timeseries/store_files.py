@@ -13,14 +13,10 @@ from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
-from iotdb_cluster.storage.timeseries.parquet.reader import (
-    FileAccess,
-)
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.pins import Pin, Retired
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES
-from iotdb_cluster.storage.timeseries.schema.file import (
-    load_schema,
-)
+from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.buckets import BucketSplit
@@ -75,13 +71,9 @@ class StoreFiles:
         """Count the files as damaged that the catalog names and the directory lacks."""
         self.place.health.damaged.update(missing_files(self.place, self.catalog))
 
-    def close(self) -> None:
-        """Keep no file open between two readers. The node's cache would hold it, with its room, after its removal."""
-        self.access.opened.close()
-
     def drop(self) -> None:
-        """Close all files, and remove the whole directory."""
-        self.close()
+        """Remove the whole directory. The node's cache must keep no file open, because that would hold its room."""
+        self.access.opened.close()
         self.place.empty_directories.close()
         self.place.disk.remove_directory(self.place.directory)
 
