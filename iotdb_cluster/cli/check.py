@@ -1,11 +1,13 @@
 """Checks the directory of a stopped node, and sets damaged data files aside."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
+from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     bootstrap_in_log,
@@ -23,9 +25,7 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
-from iotdb_cluster.storage.timeseries.parquet.usable import (
-    Miswritten,
-)
+from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
 from iotdb_cluster.types.damage import (
     DATA_FILE_SUFFIX,
     REWRITE_ADVICE,
@@ -53,10 +53,11 @@ class _MiswrittenFile(Finding):
     has_rows: bool = False
 
 
-def check_node(directory: Path) -> list[Finding]:
+def check_node(directory: Path, only: Container[str] | None = None) -> list[Finding]:
     """Damage and notes about log, identity, snapshots and data files; raises `CommandRefused`.
 
     The node must not run, because a half-written record would look like damage.
+    Years of data files take hours. With `only`, those at other paths are not read.
     """
     if not any((directory / name).exists() for name in (IDENTITY_FILE, "raft")):
         inside = sorted(str(path.parent) for path in directory.glob(f"*/{IDENTITY_FILE}"))
@@ -71,8 +72,10 @@ def check_node(directory: Path) -> list[Finding]:
         findings += _lost_end(disk, logs)
     stores = {f"data/{header}": 0 for header in disk.list_directory("data")}
     stores |= {store_directory(NodeId(group)): last_dropped(log.snapshot) for group, log in _of_data(logs).items()}
-    for store, at_least in stores.items():
-        findings += map(_finding_of, damage_in(disk, store, at_least))
+    with ProgressBar() as bar:
+        for number, (store, at_least) in enumerate(stores.items(), 1):
+            bar.begin(f"checking data group {number} of {len(stores)}", None)
+            findings += map(_finding_of, damage_in(disk, store, at_least, only, partial(bar.update, note="")))
     findings += _incomplete_stores(disk)
     return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk, logs)
 
@@ -157,7 +160,8 @@ def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Se
     Raises `CommandRefused` if other nodes may have the points, unless `given_up` names the files. It changes nothing if
     the node would not start anyway.
     """
-    if intact := sorted(set(given_up) - {finding.path for finding in findings if finding.is_damage}):
+    damaged = {finding.path for finding in findings if finding.is_damage}
+    if intact := sorted(set(given_up) - damaged):
         raise CommandRefused(f"{directory} has no damaged file {intact[0]}: pass the path that 'status' shows")
     if not _is_only_in_data_files(findings):
         return ["nothing is set aside, because that helps only if all damage is in data files"]
@@ -167,7 +171,7 @@ def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Se
         files = [
             file
             for header in disk.list_directory("data")
-            for file in set_aside(disk, f"data/{header}", given_up or None)
+            for file in set_aside(disk, f"data/{header}", given_up or damaged)
         ]
         precision = _precision(disk)
     lines: list[str] = []

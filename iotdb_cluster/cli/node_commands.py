@@ -384,22 +384,23 @@ def check(
     from iotdb_cluster.cli.check import advice_for, check_node, set_damaged_aside
 
     try:
-        findings = check_node(directory)
+        findings = check_node(directory, only=given_up or None)
     except StartRefused as refusal:
         say(f"{directory}: {refusal}")
         raise typer.Exit(2) from refusal
     if without_damaged or given_up:
         for line in set_damaged_aside(directory, findings, given_up or ()):
             say(line)
-        findings = check_node(directory)
+        findings = check_node(directory, only={finding.path for finding in findings})
     for finding in findings:
         kind = "damaged" if finding.is_damage else "note"
         say(f"{kind}: {finding.path or directory}, offset {finding.offset}: {finding.what}")
     damaged = sum(finding.is_damage for finding in findings)
-    say(f"{directory}: {damaged} damaged" if damaged else f"{directory}: nothing is damaged")
     if damaged:
+        say(f"{directory}: {damaged} damaged")
         say(f"next: {advice_for(directory, findings)}")
         raise typer.Exit(1)
+    say(f"{directory}: the other data files were not read" if given_up else f"{directory}: nothing is damaged")
 
 
 def local(

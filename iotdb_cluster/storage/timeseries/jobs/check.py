@@ -1,6 +1,6 @@
 """Finds damage in a group's directory, and sets damaged data files aside."""
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
 
 from iotdb_cluster.errors import Corruption
@@ -15,10 +15,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     save_manifest,
 )
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
-from iotdb_cluster.storage.timeseries.parquet.usable import (
-    check_whole,
-    costs_rows,
-)
+from iotdb_cluster.storage.timeseries.parquet.usable import check_whole, costs_rows
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX
@@ -27,6 +24,9 @@ from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.spans import MarkedSpan, joined
+
+OnProgress = Callable[[int, int], None]
+"""Gets the bytes of the data files that were tested so far, and of all that are to be."""
 
 
 def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:
@@ -66,8 +66,14 @@ def file_number(path: str) -> int:
     return int(digits) if digits.isdecimal() else 0
 
 
-def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Corruption]:
-    """All damage in the manifest, the schema and the data files. Reads every file once."""
+def damage_in(
+    disk: Disk,
+    directory: str,
+    at_least: LogIndex = 0,
+    only: Container[str] | None = None,
+    on_progress: OnProgress | None = None,
+) -> Iterator[Corruption]:
+    """All damage in the manifest, the schema and the data files. See `damaged_files` for `only`."""
     try:
         manifest = current_manifest(disk, directory, at_least)
     except Corruption as error:
@@ -77,12 +83,22 @@ def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Co
         load_schema(disk, directory, manifest.schema)
     except Corruption as error:
         yield error
-    for _, damage in damaged_files(disk, directory, manifest):
+    for _, damage in damaged_files(disk, directory, manifest, only, on_progress):
         yield damage
 
 
-def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tuple[DataFile, Corruption]]:
-    for file in manifest.files:
+def damaged_files(
+    disk: Disk,
+    directory: str,
+    manifest: Manifest,
+    only: Container[str] | None = None,
+    on_progress: OnProgress | None = None,
+) -> Iterator[tuple[DataFile, Corruption]]:
+    """Decode all data files, or `only` those with these paths within the node's directory."""
+    files = [file for file in manifest.files if only is None or f"{directory}/{file.directory_path}" in only]
+    total_bytes = sum(file.size for file in files)
+    tested_bytes = 0
+    for file in files:
         try:
             if manifest.version == MANIFEST_VERSION:
                 check_whole(disk, directory, file)
@@ -91,6 +107,9 @@ def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tu
                 verify_file(disk, f"{directory}/{file.directory_path}", file)
         except Corruption as error:
             yield file, error
+        tested_bytes += file.size
+        if on_progress is not None:
+            on_progress(tested_bytes, total_bytes)
 
 
 def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) -> list[DataFile]:
@@ -100,8 +119,7 @@ def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) ->
     of any other file. A file whose rows can all be read stays, because a backup saves them.
     """
     manifest = current_manifest(disk, directory)
-    damaged = [file for file, damage in damaged_files(disk, directory, manifest) if costs_rows(damage)]
-    damaged = [file for file in damaged if only is None or f"{directory}/{file.directory_path}" in only]
+    damaged = [file for file, damage in damaged_files(disk, directory, manifest, only) if costs_rows(damage)]
     for file in damaged:
         move_aside(disk, f"{directory}/{file.directory_path}")
     if damaged:
