@@ -18,9 +18,7 @@ from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.jobs.check import without_files
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.usable import (
-    costs_rows,
-)
+from iotdb_cluster.storage.timeseries.parquet.usable import costs_rows
 from iotdb_cluster.types.periods import Checksum
 
 _READS_ALL = CheckPlan()

@@ -17,9 +17,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
-from iotdb_cluster.storage.timeseries.jobs.snapshots import (
-    StoreSnapshot,
-)
+from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, SurveyTask
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable

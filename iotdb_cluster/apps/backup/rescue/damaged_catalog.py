@@ -22,9 +22,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     DataFile,
     Manifest,
 )
-from iotdb_cluster.storage.timeseries.parquet.usable import (
-    costs_rows,
-)
+from iotdb_cluster.storage.timeseries.parquet.usable import costs_rows
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId

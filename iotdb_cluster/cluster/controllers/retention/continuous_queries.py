@@ -311,6 +311,6 @@ class ContinuousQueryController:
         until = max(trusted_until, schedule.start_of(schedule.due(precision.from_ns(guarded_ns))))
         if until <= query.deferred_from:
             return [], query.deferred_from
-        return [
-            MarkedSpan(query.deferred_from, until - 1)
-        ], until if until < query.never_computed_from else NOTHING_DEFERRED
+        ended = MarkedSpan(query.deferred_from, until - 1)
+        deferred_from = until if until < query.never_computed_from else NOTHING_DEFERRED
+        return [ended], deferred_from
