@@ -155,6 +155,8 @@ def test_two_damaged_survivors_are_backed_up_and_their_dead_member_is_replaced(
         scene.kill_either_side(cluster)
         saved = backup.result()
         assert 0 == saved.returncode, saved
+        # The backup may have ended before both survivors were killed.
+        wait_for(lambda: (report := report_of(first)) and not report.blind, "a survivor knows its cluster again")
         try:
             replaced = run_command("replace", str(dead_id), "-c", str(dead.directory / "conf"))
             assert 0 == replaced.returncode, replaced
