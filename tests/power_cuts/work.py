@@ -146,6 +146,7 @@ def _upgrade(cluster: LocalCluster, traced: TracedNode) -> None:
 def _move_to_groups(cluster: LocalCluster, client: Client, count: int) -> None:
     """The database moves into so many data groups while the client writes."""
     plant = DATABASES[PLANT]
+    begun_s = time.monotonic()
 
     def has_moved():
         report = report_of(cluster.nodes[0])
@@ -153,6 +154,8 @@ def _move_to_groups(cluster: LocalCluster, client: Client, count: int) -> None:
 
     def writes_until_moved():
         client.write(PLANT, minutes=30)
+        # Every 20 writes cause a flush. On a slow machine, these would leave the source no time to divide its files.
+        time.sleep((time.monotonic() - begun_s) / 100)
         return has_moved()
 
     client.session.execute(f"ALTER DATABASE {plant} WITH DATA_REGION_GROUP_NUM={count}")

@@ -11,6 +11,7 @@ from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs import repair
+from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.raft.events import TransferLeadership
@@ -268,6 +269,19 @@ def test_a_long_move_whose_source_divides_its_files_is_no_fault(monkeypatch):
     operator.watch(3 * STUCK_MS)
     assert ["copying"] == [move.state for move in scene.nodes[0].node.report().moves]
     assert set() == operator.faults_seen
+
+
+def test_a_move_is_stuck_while_flushes_leave_its_source_no_time_to_divide_its_files(monkeypatch):
+    scene = with_files(SpreadScene())
+    scene.fill()
+    scene.sql("FLUSH")
+    operator = Operator(scene)
+    with monkeypatch.context() as patch:
+        patch.setattr(FlushTiming, "check", lambda timing, has_time: FlushReason.LONG_LOG)
+        scene.alter(2)
+        operator.watch_until(lambda found: "move_stuck" in kinds(found), 3 * STUCK_MS)
+        assert "If an import runs, pause it" in operator.messages
+    operator.watch_until_healthy()
 
 
 def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_it_was_restarted(monkeypatch):

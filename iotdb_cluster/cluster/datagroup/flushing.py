@@ -72,6 +72,10 @@ class Flusher:
         return self._job is not None
 
     @property
+    def is_flushing(self) -> bool:
+        return isinstance(self._job, FlushJob)
+
+    @property
     def is_quick_to_flush(self) -> bool:
         return not self.is_busy and self._flushes.is_quick and self._member.store.awaited is None
 

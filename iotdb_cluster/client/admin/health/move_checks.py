@@ -59,7 +59,10 @@ def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -
         return f"{effect}It may wait for {survey.addresses_of(silent)}: start or remove what does not respond"
     if survey.leftover_groups & {move.source, move.target}:
         return f"{effect}It may wait for a dropped database that one of its groups keeps: see 'leftover_kept'"
-    return f"{effect}Check the network, the disks and the logs of {survey.addresses_of(involved)}"
+    return (
+        f"{effect}Check the network, the disks and the logs of {survey.addresses_of(involved)}. "
+        "If an import runs, pause it, because flushes go before the files of a move"
+    )
 
 
 def _voters(survey: Survey, header: NodeId) -> tuple[NodeId, ...]:

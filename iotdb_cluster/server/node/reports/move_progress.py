@@ -57,7 +57,8 @@ class MoveProgress:
                 lacks_room = True
             except Busy:
                 # Dividing a large file takes long, and shows nothing until it is done.
-                is_advancing = is_advancing or source.flushing.is_busy
+                # A flush is no progress: it goes first, so a load at full speed can hold the move up.
+                is_advancing |= source.flushing.is_busy and not source.flushing.is_flushing
         if last is None or is_advancing or record != last.record or new_bytes > last.new_bytes:
             return SeenMove(record, new_bytes, now_ms, lacks_room)
         return SeenMove(record, new_bytes, last.advanced_at_ms, lacks_room)
