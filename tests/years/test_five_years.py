@@ -13,7 +13,7 @@ from tests.process.small_disks import running_on_small_disks
 from tests.years import faults
 from tests.years.plant import Calendar, Plant
 
-pytestmark = [pytest.mark.process, pytest.mark.long]
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(3_600)]
 
 SETTINGS = {
     "disk_reserve_mb": 16,
