@@ -1,11 +1,16 @@
 """Like `short_partitions.py`, for a node that orders its small spans within seconds."""
 
+import os
 import sys
 
 from iotdb_cluster.__main__ import main
 from iotdb_cluster.cluster.controllers.repairs import history_checks
 from iotdb_cluster.server.node import ordering_keeper
+from iotdb_cluster.system import background_time
 from tests.upgrade.short_partitions import shorten_partitions
+
+WITHOUT_PAUSES = "BACKGROUND_WITHOUT_PAUSES"
+"""With this variable, each kind of background work may run all the time."""
 
 
 def order_quickly(cells, tile_cells):
@@ -18,4 +23,6 @@ def order_quickly(cells, tile_cells):
 if __name__ == "__main__":
     cells = int(sys.argv[1])
     order_quickly(cells, tile_cells=2 * cells)
+    if WITHOUT_PAUSES in os.environ:
+        background_time.TIME_SHARE = len(background_time.Work)
     sys.exit(main(sys.argv[2:]))

@@ -12,6 +12,7 @@ from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
 from tests.process.clusters import all_written
 from tests.process.conftest import wait_for
 from tests.process.small_disks import fill_to_80_percent, small_disk
+from tests.upgrade.quick_ordering import WITHOUT_PAUSES
 from tests.upgrade.releases import PROJECT, Machine, Release, ShortPartitions, kill_all, wait_until_settled
 from tests.upgrade.test_real_releases import assert_nothing_is_lost, command, restart, steady_writers, upgrade_of
 
@@ -48,7 +49,9 @@ def file_count(machine):
     return len(list(machine.data.glob("data/*/root.plant/*.parquet")))
 
 
-def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_killed(tmp_path):
+def test_thousands_of_files_are_migrated_in_the_background_although_a_node_is_killed(tmp_path, monkeypatch):
+    # Background work is rationed by the clock. Beside the writers, it would get hardly any CPU time on a slow machine.
+    monkeypatch.setenv(WITHOUT_PAUSES, "1")
     old = ShortPartitions(Release.unpacked(FORMAT_8, tmp_path).tree, FORMAT_8, PLCS * ROWS)
     new = ShortPartitions(PROJECT, NEWEST_FORMAT, PLCS * ROWS)
     machines = first, second, _ = [Machine(tmp_path / f"n{number}", "127.0.0.1") for number in (1, 2, 3)]
