@@ -139,8 +139,10 @@ def test_each_point_survives_the_conversion(tmp_path, node_count):
             victim.stop()
             damaged = damage_a_tile(victim)
             restart(victim, new, machines, **SETTINGS)
-            wait_for(lambda: not damaged.exists() and is_ordered(victim), "the tile is repaired", 300)
+            # The rebuilt file counts as late points, so it may become a tile only at the next sweep.
+            wait_for(lambda: not damaged.exists() and not victim.report().damaged_groups, "the tile is repaired", 300)
             wait_until_settled(machines)
+            assert sum(not file.is_tile for file in old_files(victim).values()) <= 1
         for machine in machines:
             assert_has_history(machine)
             assert not unfinished_tiles(machine)
