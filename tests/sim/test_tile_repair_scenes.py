@@ -85,22 +85,35 @@ def test_each_tile_is_rebuilt_from_a_replica_that_has_its_series(absent, history
     check(setup, *history, Order(), *absent, damage_and_repair, Points("root.a"), Status())
 
 
-def test_the_store_from_before_a_repair_keeps_no_file_open():
-    """Such a file would keep its room on the disk after the new store has removed it."""
+def open_paths(store):
+    """The files that the node of a store keeps open between readers, for any of its stores."""
+    return {path for _, path in store.files.access.opened._idle._files}
+
+
+def test_a_file_that_a_repair_has_replaced_does_not_stay_open(monkeypatch):
+    """It would keep its room on the disk."""
 
     @step_of
     def repair(cluster):
         node = cluster.node(0)
         store = member_at(node).store
         opened = store.files.access.opened
-        content_hash(store)
-        assert any(owner is opened._owner for owner, _ in opened._idle._files)
         path = tiles_at(node)[0]
+        path_in_store = path.removeprefix(f"{opened.directory}/")
         node.disk.flip(path, 10)
         node.damaged.add(path)
-        store.health.note_damage(path.removeprefix(f"{opened.directory}/"), "a flipped bit")
-        cluster.wait_until(lambda: not node.damaged_files, "the tile is not repaired")
-        assert not any(owner is opened._owner for owner, _ in opened._idle._files)
+        install = store.jobs.install
+
+        def install_after_a_read(*arguments):
+            with opened.borrow(path_in_store, lambda: None, tuple):
+                pass
+            assert path_in_store in open_paths(store)
+            install(*arguments)
+
+        monkeypatch.setattr(store.jobs, "install", install_after_a_read)
+        store.health.note_damage(path_in_store, "a flipped bit")
+        cluster.wait_until(lambda: not node.disk.exists(path), "the tile is not replaced")
+        assert path_in_store not in open_paths(store)
 
     check(Setup(nodes=3, replicas=3, limits=LIMITS), *HISTORY, Order(), repair)
 
