@@ -42,6 +42,9 @@ def small_disk(directory, image, kind):
         shutil.copytree(files, directory, dirs_exist_ok=True)
         yield
     finally:
+        # A test may remove the image, but the node's log must outlast a failure.
+        for log in directory.glob("log/*.log"):
+            shutil.copy(log, files)
         run("umount", "--lazy", directory)
 
 
