@@ -6,12 +6,14 @@ Unless `CELLS` is 0, the node has partitions of so many cells, and orders its sp
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.__main__ import main
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.transfer.pull import RateLimit
 from iotdb_cluster.pending import pause
+from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from tests.upgrade.quick_ordering import order_quickly
 
 POLL_MS = 50
@@ -38,8 +40,23 @@ def hold_copies_during(hold_file):
     RateLimit.applied_to = applied_to
 
 
+def write_distinct_files():
+    """Replicas that order a span at the same entry get equal tiles, which a copy keeps.
+
+    The size of a copy would then depend on the speed of the machine.
+    """
+    plan_of = StoreDirectory.plan
+
+    def marked_plan(*arguments):
+        plan = plan_of(*arguments)
+        return replace(plan, origin={**plan.origin, "process": os.getpid()})
+
+    StoreDirectory.plan = marked_plan
+
+
 if __name__ == "__main__":
     hold_copies_during(Path(sys.argv[1]))
     if cells := int(sys.argv[2]):
         order_quickly(cells, tile_cells=2 * cells // 3)
+        write_distinct_files()
     sys.exit(main(sys.argv[3:]))
