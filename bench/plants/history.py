@@ -25,6 +25,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.system.background_time import TIME_SHARE
 from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, Feature, supports
 from iotdb_cluster.types.precision import Precision
 
@@ -39,8 +40,9 @@ _FIRST_NUMBER = 1_000
 """The names and versions of the built files begin here, after those of a cluster's first flushes."""
 
 _STORE_DIRECTORIES = ("data/*/", "data/*/*/", "data/*/summaries/*/")
-_QUIET_SHARE = 0.08
-"""A node that uses less of a core, and writes no file, only compares checksums."""
+_IDLE_SHARE = 0.08
+_QUIET_SHARE = _IDLE_SHARE + TIME_SHARE
+"""A node that uses less of a core, and writes no file, only checks its files."""
 _QUIET_S = 5
 _LONG_QUIET_S = 60
 _LONG_WORK_S = 300
@@ -163,7 +165,7 @@ def create_series(cluster: Cluster, plant: Plant, begin_ms: int) -> None:
 
 
 def wait_until_settled(cluster: Cluster) -> None:
-    """Wait until the nodes have migrated and merged their files. The check of all checksums goes on for hours."""
+    """Wait until the nodes have migrated and merged their files. The check of all files goes on for hours."""
     nodes = cluster.local.nodes
     began_at_s = time.monotonic()
 
