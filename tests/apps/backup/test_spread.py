@@ -303,7 +303,8 @@ def test_stopped_nodes_give_each_region_and_name_a_missing_one(other, tmp_path, 
     assert "nothing is damaged" in command("check", first).out
     for file in first.glob("data/*/root.wide/*.parquet"):
         flip_a_bit(file)
-    assert "other nodes have its points" in command("check", first, "--set-aside").err
+    refused = command("check", first, "--set-aside")
+    assert (1, True) == (refused.status, "it is repaired from the other replicas" in refused.err), refused.err
     done = command("backup", dest, *(word for each in (first, second, third) for word in ("--from-dir", each)))
     assert 0 == done.status, done.err
     other.run("restore", dest)
