@@ -17,7 +17,7 @@ CASES = [f"{write} on {cluster}" for cluster in CLUSTERS for write in WRITES]
 
 @pytest.fixture(scope="module")
 def right_python():
-    """CI passes `--no-skips`, so there another Python is a failure."""
+    """Its users are marked `slow`: with `--no-skips` another Python is a failure, and `make test` runs on any."""
     if reason := pins.wrong_python():
         pytest.skip(reason)
 
@@ -40,6 +40,7 @@ def test_a_pin_stays_near_the_count_of_the_release(case):
         pytest.fail(f"{case}: {fault}", pytrace=False)
 
 
+@pytest.mark.slow
 def test_the_work_of_a_node_counts_and_a_check_of_the_simulator_does_not(right_python):
     scheduler, work = Scheduler(), partial(backoff_ms, 1, 10, 100)
     scheduler.after(0, work)
