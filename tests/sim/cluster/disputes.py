@@ -15,6 +15,13 @@ def plant_wrong_value(scene, node, device, measurement, time, literal):
     member.store.apply(member.applied, InsertPlan(time, device, (measurement,), (literal,)))
 
 
+def silent_nodes(calls):
+    """The nodes that `resolve` would name as not taking part, each with the reason."""
+    replicas = Replicas(calls)
+    replicas.disputes()
+    return replicas.silent
+
+
 def shown_differences(calls):
     """For each series and time that differs, the text of the value on each node, or None."""
     replicas = Replicas(calls)

@@ -6,7 +6,7 @@ from functools import partial
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, take_side
+from tests.sim.cluster.disputes import plant_wrong_value, shown_differences, silent_nodes, take_side
 from tests.sim.stories import background
 from tests.sim.stories.backups import Calls
 from tests.sim.stories.model import database_of, hour_of, time_of
@@ -171,6 +171,9 @@ class WrongValue(_ReplicaFault):
             self.meanwhile.play(run)
             # Nodes pause before they call a peer again that was off.
             cluster.run_ms(3_000)
+        # The first call to a restarted node may use a connection from before. The person then asks once more.
+        if silent_nodes(Calls(cluster)):
+            assert {} == silent_nodes(Calls(cluster))
         shown = shown_differences(Calls(cluster))
         compare("the shown differences", {(self.series, time): True}, dict.fromkeys(shown, True))
         take_side(Calls(cluster), others[0].node.context.me.identifier)

@@ -7,8 +7,8 @@ from tests.sim.stories.story import KINDS, Story
 
 pytestmark = pytest.mark.slow
 
-SEEDS = (*range(60), 86)
-"""If these no longer reach some rare kind of event, add a seed that does."""
+SEEDS = (*range(60), 86, 950_061)
+"""If these no longer reach some rare kind of event, add a seed that does. The last has a stale connection."""
 
 
 @pytest.mark.timeout(3_000)
