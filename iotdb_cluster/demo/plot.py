@@ -1,6 +1,6 @@
 """Draws the temperatures that were read back."""
 
-from datetime import UTC, datetime
+from datetime import UTC
 from pathlib import Path
 
 import numpy as np
@@ -8,6 +8,7 @@ from matplotlib import dates
 from matplotlib.figure import Figure
 
 from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.types.dates.datetimes import datetime_at
 
 HOURS_SMOOTHED = 24
 
@@ -37,7 +38,7 @@ def draw_temperatures(curves: dict[str, Points], path: Path) -> None:
 
 
 def _by_day_of_year(points: Points) -> tuple[np.ndarray, np.ndarray]:
-    moments = [datetime.fromtimestamp(at / 1000, UTC) for at in points.times.tolist()]
+    moments = [datetime_at(at / 1000, UTC) for at in points.times.tolist()]
     kept = [row for row, moment in enumerate(moments) if (moment.month, moment.day) != (2, 29)]
     days = dates.date2num([moments[row].replace(year=2001) for row in kept])
     order = np.argsort(days, kind="stable")

@@ -86,6 +86,15 @@ def test_rules_without_a_name_keep_their_summer_time(set_tz, rules):
         assert time.localtime(time_s).tm_gmtoff == datetime.fromtimestamp(time_s, zone).utcoffset().total_seconds()
 
 
+@pytest.mark.parametrize("rules", ["EST5EDT,M3.2.0,M11.1.0", "CST6CDT,M3.2.0,M11.1.0"])
+def test_rules_without_a_name_hold_for_the_recent_years(set_tz, rules):
+    """Grand Turk has the rules of New York, but it had no winter time from 2015 to 2018."""
+    set_tz(rules)
+    zone = zone_of(local_time_zone())
+    for time_s in range(int(datetime(2010, 1, 1, tzinfo=UTC).timestamp()), NOON_MS // 1000, 86_400):
+        assert time.localtime(time_s).tm_gmtoff == datetime.fromtimestamp(time_s, zone).utcoffset().total_seconds()
+
+
 def test_a_name_that_agrees_is_preferred(set_tz):
     set_tz("CET-1CEST,M3.5.0,M10.5.0/3", claimed=("Etc/UTC", "Europe/Oslo"))
     assert "Europe/Oslo" == local_time_zone()

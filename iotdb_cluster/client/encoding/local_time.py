@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.zone_rules import is_utc, load_zone, packaged_names, place_names, system_rules_year
 
@@ -100,13 +101,16 @@ def _zone_by_rules() -> str | None:
 
 @lru_cache(1)
 def _closest_zone(this_year: _Samples, history: _Samples) -> str | None:
-    """Of the zones that agree in this year, the one that agrees most often in the past. This reads all zones."""
+    """Of the zones that agree in this year, the one that agrees for the longest time back. This reads all zones.
+
+    Most data is recent, so no number of distant decades makes up for one wrong winter.
+    """
     _, offset = this_year[0]
     # The fixed offset comes first, so that it wins a tie.
     zones: dict[str, tzinfo] = {_offset_id(offset): timezone(offset)}
     zones |= {name: load_zone(name) for name in place_names()}
     agreeing = [name for name, zone in zones.items() if all(_matches(zone, this_year))]
-    return max(agreeing, key=lambda name: sum(_matches(zones[name], history)), default=None)
+    return max(agreeing, key=lambda name: list(_matches(zones[name], history[::-1])), default=None)
 
 
 def _samples(first_year: int, last_year: int, step_days: int = 1) -> _Samples:
@@ -115,7 +119,7 @@ def _samples(first_year: int, last_year: int, step_days: int = 1) -> _Samples:
 
 
 def _matches(zone: tzinfo, samples: _Samples) -> Iterator[bool]:
-    return (datetime.fromtimestamp(time_s, zone).utcoffset() == offset for time_s, offset in samples)
+    return (datetime_at(time_s, zone).utcoffset() == offset for time_s, offset in samples)
 
 
 def _system_offset(time_s: int) -> timedelta:

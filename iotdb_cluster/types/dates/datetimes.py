@@ -16,13 +16,21 @@ def from_datetime(value: datetime, precision: Precision) -> int:
     return (value - _EPOCH) // _MICROSECOND * precision.per_second // 10**6
 
 
+def datetime_at(time_s: float, zone: tzinfo) -> datetime:
+    """Convert seconds since 1970. Raises `OverflowError` outside of the years 1 to 9999.
+
+    `datetime.fromtimestamp` asks the C library, and that of Windows refuses times before 1970.
+    """
+    return (_EPOCH + time_s * _SECOND).astimezone(zone)
+
+
 def to_datetime(time: int, zone: tzinfo, precision: Precision) -> tuple[datetime, int]:
     """The second of a time in a zone, and the rest as a number, because a datetime cannot hold nanoseconds.
 
     Raises `OverflowError` outside of the years 1 to 9999.
     """
     seconds, rest = divmod(time, precision.per_second)
-    return (_EPOCH + seconds * _SECOND).astimezone(zone), rest
+    return datetime_at(seconds, zone), rest
 
 
 def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:

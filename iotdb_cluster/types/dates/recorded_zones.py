@@ -13,6 +13,7 @@ from iotdb_cluster.types.dates.clock_changes import (
     RecordedRules,
     change_at,
 )
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.zone_rules import named_zone, rules_version, zones_in_use
 
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
@@ -31,7 +32,7 @@ def changes_of(zone: tzinfo) -> ClockChanges:
     """The first entry has the state at the start of `LISTED_S`."""
 
     def state_at(time_s: int) -> tuple[timedelta | None, timedelta | None]:
-        local = datetime.fromtimestamp(time_s, zone)
+        local = datetime_at(time_s, zone)
         return local.utcoffset(), local.dst()
 
     times = [LISTED_S.start]

@@ -1,7 +1,7 @@
 """Refuses an import whose times or repeated rows suggest that the file is misunderstood."""
 
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, timedelta, tzinfo
 
 import numpy as np
 
@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, Y
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
@@ -124,7 +125,7 @@ def _offset_before_gap(time_s: int, survey: Survey) -> str:
     """The offset of winter time, if the clocks were set forward in the hour before; otherwise empty."""
     if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
         return ""
-    moment = datetime.fromtimestamp(time_s, UTC)
+    moment = datetime_at(time_s, UTC)
     before, after = ((moment - timedelta(hours=hours)).astimezone(survey.reader.times.zone) for hours in (1, 0))
     return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
 
@@ -133,7 +134,7 @@ def _zone_that_repeats(time_s: int, survey: Survey) -> str:
     """A zone in which this local time exists twice, if it does not in the zone of the import; otherwise empty."""
     if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
         return ""
-    local = datetime.fromtimestamp(time_s, survey.reader.times.zone)
+    local = datetime_at(time_s, survey.reader.times.zone)
 
     def exists_twice(zone: tzinfo) -> bool:
         first, second = (local.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1))

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from iotdb_cluster.apps.import_export.importer.cells.dates import ZONE_HOURS
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.zone_rules import zone_names
 
@@ -48,7 +49,7 @@ def mentions_in(lines: Sequence[str]) -> list[str]:
         text = line[:_LINE_MAX_CHARACTERS].strip()
         # The zone of `Exported 2024-03-14 10:00 UTC` may be that of a server. A start is a time of the table.
         stated = text if "start" in text.lower() else _ZONE_OF_TIMESTAMP.sub("", text)
-        verdicts_at_any_time = list(_verdicts(stated, [datetime.fromtimestamp(0, UTC)]))
+        verdicts_at_any_time = list(_verdicts(stated, [datetime_at(0, UTC)]))
         if verdicts_at_any_time or _places_in(stated):
             found.append(printable(stated.replace("\t", " ")))
     return found[:_MENTIONS_MAX_COUNT]
@@ -61,7 +62,7 @@ def check_zone(layout: Layout, first_s: int, last_s: int) -> None:
     first_s, last_s = (min(max(each, _SECONDS.start), _SECONDS.stop) for each in (first_s, last_s))
     step_s = (last_s - first_s) / (_MOMENTS_COUNT - 1)
     zone = zone_of(layout.time_zone)
-    moments = [datetime.fromtimestamp(first_s + number * step_s, zone) for number in range(_MOMENTS_COUNT)]
+    moments = [datetime_at(first_s + number * step_s, zone) for number in range(_MOMENTS_COUNT)]
     for mention in layout.zone_mentions:
         if not _agrees(mention, moments, layout.time_zone):
             raise ValueRefused(

@@ -44,6 +44,7 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
 )
 from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.zone_rules import zone_names
@@ -110,7 +111,7 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
         if bad[0] or start.has_numbers or not re.search(r"\d{4}", layout.start_time):
             raise ValueRefused(f"--start-time '{shown(layout.start_time)}': pass a time such as '2024-03-14 10:00:00'")
         if layout.has_only_clock:
-            reader.first_day = datetime.fromtimestamp(int(times[0]) // precision.per_second, zone).date()
+            reader.first_day = datetime_at(int(times[0]) // precision.per_second, zone).date()
         else:
             reader.start = int(times[0])
             reader.is_local = start.is_local

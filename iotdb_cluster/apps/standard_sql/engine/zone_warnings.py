@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
 from iotdb_cluster.types.dates.clock_changes import COMPARED_S
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.recorded_zones import changes_of
 from iotdb_cluster.zone_rules import UPDATE_ADVICE, named_zone, rules_version
 
@@ -40,7 +41,7 @@ def warning_about(zone: str) -> str | None:
     times_s = _differing_times_s(zone, datetime.now(UTC).year + 2)
     if times_s is None:
         return None
-    first, last = (datetime.fromtimestamp(time_s, UTC).date() for time_s in times_s)
+    first, last = (datetime_at(time_s, UTC).date() for time_s in times_s)
     return (
         f"DuckDB {duckdb.__version__} and this node's time zone rules ({rules_version()}) disagree about {zone} "
         f"between {first} and {last}, so local times and days there may be wrong, and differ from IoTDB's SQL. "

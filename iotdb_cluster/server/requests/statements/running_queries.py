@@ -1,7 +1,7 @@
 """SHOW QUERIES and KILL QUERY: the open queries of clients, on all nodes."""
 
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC
 
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import gather
@@ -12,6 +12,7 @@ from iotdb_cluster.server.query.remote.calls import RunningQuery
 from iotdb_cluster.server.query.show.server import ALIVE_TIMEOUT_MS
 from iotdb_cluster.server.requests.permissions import MAINTAIN, Permissions
 from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.processes.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery
@@ -63,7 +64,7 @@ class RunningQueries:
     def begun(self, query_id: int, statement: str, session: Session) -> RunningQuery:
         """A query of this node that begins now. No other query has its id, on any node and after any restart."""
         context = self._node.context
-        second = datetime.fromtimestamp(context.clock.wall_ns() // 10**9, UTC)
+        second = datetime_at(context.clock.wall_ns() // 10**9, UTC)
         listed_id = f"{second:%Y%m%d_%H%M%S}_{query_id:05}_{context.me.identifier}"
         shown = statement[:STATEMENT_MAX_CHARACTERS]
         return RunningQuery(listed_id, self._node.now(), 0, shown, session.user, session.login.address)
