@@ -10,6 +10,7 @@ from typing import Any
 
 import psutil
 
+from iotdb_cluster.types.helpers.sizes import GIB
 from iotdb_cluster.version import VERSION
 
 
@@ -20,7 +21,7 @@ def about(directory: Path) -> dict[str, Any]:
         "measured_at": datetime.now(UTC).isoformat(timespec="seconds"),
         "cores": os.cpu_count(),
         "machine": platform.machine(),
-        "memory_gb": round(psutil.virtual_memory().total / 1e9),
+        "memory_gb": round(psutil.virtual_memory().total / GIB),
         "python": platform.python_version(),
         "fdatasync_us": round(_sync_us(directory / "probe"), 1),
     }

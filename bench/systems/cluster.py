@@ -186,7 +186,7 @@ class Cluster(System):
     def peak_mb(self) -> float:
         """The most memory that a node has used since its start."""
         statuses = "".join(Path(f"/proc/{node.pid}/status").read_text() for node in self.local.nodes)
-        return max(map(int, re.findall(r"VmHWM:\s*(\d+)", statuses))) * 1024 / 1e6
+        return max(map(int, re.findall(r"VmHWM:\s*(\d+)", statuses))) / 1024
 
     def data_bytes(self) -> int:
         """The size of one node's data files and schemas, without its log."""

@@ -23,6 +23,7 @@ from bench.workloads.random_history import (
     write_history,
 )
 from bench.workloads.spread import remove_node, settle
+from iotdb_cluster.types.helpers.sizes import MIB
 
 PROBES = 40
 """Each request of the writer has a row for so many devices, so that every move meets it."""
@@ -50,7 +51,7 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int) -> float
     header = cluster.leader_of("plant")
     write_history(cluster, range(requests))
     database_bytes = data_bytes(header)
-    run.add(f"{name}, MB", cluster, database_bytes / 1e6)
+    run.add(f"{name}, MB", cluster, database_bytes / MIB)
 
     def measure(case: str, begin: Callable[[], object], against_bytes: int = database_bytes) -> _Cost:
         cost = _cost_of(cluster, begin)

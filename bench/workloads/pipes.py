@@ -119,7 +119,7 @@ def _usage_until_exit(pid: int) -> tuple[float, float]:
     while found := re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text()):
         peak_kb = int(found[1])
         time.sleep(0.05)
-    return process_cpu_s(pid), peak_kb * 1024 / 1e6
+    return process_cpu_s(pid), peak_kb / 1024
 
 
 def _catch_up(run: Run, sites: _Sites) -> None:

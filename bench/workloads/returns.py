@@ -27,6 +27,7 @@ from bench.workloads.ways_back import compare_ways_back
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.types.helpers.sizes import MIB
 
 MISSED_REQUESTS = 20
 WAIT_S = 3_600
@@ -52,21 +53,21 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int, missed: 
     leader = cluster.leader_of("plant")
     node = next(each for each in cluster.local.nodes if each is not leader)
     write_history(cluster, range(requests))
-    run.add(f"{name}, MB", cluster, data_bytes(node) / 1e6)
+    run.add(f"{name}, MB", cluster, data_bytes(node) / MIB)
 
     cluster.local.kill(node)
     write_history(cluster, range(requests, requests + missed))
     return_bytes = _cost_of_start(cluster, node, lambda: True)
-    run.add(f"{name}, written for a return, MB", cluster, return_bytes / 1e6)
+    run.add(f"{name}, written for a return, MB", cluster, return_bytes / MIB)
 
     cluster.local.kill(node)
     damaged = min(data_files(node), key=lambda file: file.name)
-    run.add(f"{name}, the damaged file, MB", cluster, damaged.stat().st_size / 1e6)
+    run.add(f"{name}, the damaged file, MB", cluster, damaged.stat().st_size / MIB)
     with damaged.open("r+b") as file:
         file.seek(-20, 2)
         file.write(b"damaged")
     repair_bytes = _cost_of_start(cluster, node, lambda: not damaged.exists())
-    run.add(f"{name}, written for its repair, MB", cluster, repair_bytes / 1e6)
+    run.add(f"{name}, written for its repair, MB", cluster, repair_bytes / MIB)
 
     with (
         Session([(node.ip, node.client_port)], timeout_ms=TIMEOUT_MS, dialect="current") as session,
@@ -78,7 +79,7 @@ def _with_history(run: Run, cluster: Cluster, name: str, requests: int, missed: 
     cluster.local.kill(leader)
     write_history(cluster, range(requests + missed, requests + 2 * missed))
     added_bytes = _backup_bytes(cluster, node) - first_backup_bytes
-    run.add(f"{name}, added by the next backup while its source is off, MB", cluster, added_bytes / 1e6)
+    run.add(f"{name}, added by the next backup while its source is off, MB", cluster, added_bytes / MIB)
     return return_bytes
 
 

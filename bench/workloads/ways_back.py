@@ -18,6 +18,7 @@ from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.helpers.sizes import MIB
 
 HISTORY_MINUTES = 450
 MISSED_MINUTES = 34
@@ -98,7 +99,7 @@ def compare_ways_back(run: Run, cluster: Cluster) -> None:
     plant.import_prices(1)
     plant.write_minutes(history_minutes)
     _flush(cluster)
-    run.add("sensor values, history, MB", cluster, data_bytes(leader) / 1e6)
+    run.add("sensor values, history, MB", cluster, data_bytes(leader) / MIB)
 
     costs: dict[Absence, list[int]] = {absence: [] for absence in ABSENCES}
     for way, keep_mb in LOG_KEEP_MB.items():
@@ -120,7 +121,7 @@ def compare_ways_back(run: Run, cluster: Cluster) -> None:
                 # The missed minutes were written in seconds. In a real absence, the leader's own flushes keep up.
                 cluster.wait_until_idle()
             costs[absence].append(_received_for_return(cluster, node, leader))
-            run.add(f"sensor values, {absence.name}, {way}, MB", cluster, costs[absence][-1] / 1e6)
+            run.add(f"sensor values, {absence.name}, {way}, MB", cluster, costs[absence][-1] / MIB)
             plant.check_counts_at(node)
     for absence, (by_default, *others) in costs.items():
         run.add(f"sensor values, {absence.name}, against the cheaper way", cluster, by_default / min(others))

@@ -12,6 +12,7 @@ from numpy.typing import ArrayLike
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.writers import BEGIN_MS, NAMES
+from iotdb_cluster.types.helpers.sizes import KIB, MIB
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
@@ -33,7 +34,7 @@ def late(run: Run) -> None:
     for cluster in run.clusters:
         for case in (ON_TIME, LATE_DEVICE, FUTURE_ROW):
             cluster.restart(empty=True)
-            run.add(f"{case}, MB an hour", cluster, _bytes_of_hours(cluster, case, hours) / hours / 1e6)
+            run.add(f"{case}, MB an hour", cluster, _bytes_of_hours(cluster, case, hours) / hours / MIB)
 
 
 def _bytes_of_hours(cluster: Cluster, case: str, hours: int) -> int:
@@ -92,7 +93,7 @@ def wear(run: Run) -> None:
         for second in range(seconds):
             _insert_row(cluster, warm_up + second)
             time.sleep(max(0, begun_s + second + 1 - time.monotonic()))
-        run.add("kB for a row of ten values", cluster, (_device_bytes(cluster.directory) - before) / seconds / 1e3)
+        run.add("kB for a row of ten values", cluster, (_device_bytes(cluster.directory) - before) / seconds / KIB)
         cluster.query_ms("SELECT count(s0) FROM root.plant.d", [warm_up + seconds])
 
 

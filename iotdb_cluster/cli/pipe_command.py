@@ -28,6 +28,7 @@ from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of
 from iotdb_cluster.tls import Certificates
+from iotdb_cluster.types.helpers.sizes import KIB
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.paths import check_database, stored_path
@@ -204,7 +205,7 @@ def _send(centre: PipeClient, sender: PipeSender) -> None:
 def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
     """Raises `CommandRefused` if the sides may still differ."""
     counts = sender.counts
-    kilobytes = centre.pace.link_bytes / 1_000
+    kilobytes = centre.pace.link_bytes / KIB
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
     say(f"sent {counts.points:,} {plural(counts.points, 'point')} in {kilobytes:,.0f} kB{deleted}")
     if counts.expired_points:

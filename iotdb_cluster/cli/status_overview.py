@@ -15,7 +15,7 @@ from iotdb_cluster.cli.status_tables import (
 from iotdb_cluster.cli.tables import titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.zones import zone_of
@@ -94,12 +94,6 @@ def _nodes(status: ClusterStatus) -> Table:
             cells.append(str(node.identifier))
         if has_zones:
             cells.append(escape(node.zone))
-        free = "-" if node.disk_free_bytes is None else _size_text(node.disk_free_bytes)
-        table.add_row(*cells, node_state(node), escape(node.release or "-"), _size_text(node.data_bytes), free)
+        free = "-" if node.disk_free_bytes is None else size_text(node.disk_free_bytes)
+        table.add_row(*cells, node_state(node), escape(node.release or "-"), size_text(node.data_bytes), free)
     return table
-
-
-def _size_text(size_bytes: int) -> str:
-    """In the units of the settings, so that the free space compares with `disk_reserve_mb`."""
-    size_mb = size_bytes / MIB
-    return f"{size_mb / 1_024:,.1f} GB" if size_mb >= 1_024 else f"{size_mb:.1f} MB"

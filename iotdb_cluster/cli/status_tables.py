@@ -10,7 +10,7 @@ from rich.text import Text
 
 from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
-from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
+from iotdb_cluster.client.admin.status import ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.dates.datetimes import time_text
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -184,8 +184,8 @@ def moves_table(status: ClusterStatus) -> Table:
     table = titled_table(title, *number_columns("move", "from", "to", "slots"), Column("state", no_wrap=True), "copied")
     for move in status.moves:
         copies = [
-            f"{each.copied_bytes / MB:.1f} of {each.total_bytes / MB:.1f} MB on {each.node} "
-            f"({each.bytes_per_second / MB:.1f} MB/s, {each.left_bytes / MB:.1f} MB left)"
+            f"{each.copied_bytes / MIB:.1f} of {each.total_bytes / MIB:.1f} MB on {each.node} "
+            f"({each.bytes_per_second / MIB:.1f} MB/s, {each.left_bytes / MIB:.1f} MB left)"
             f"{_missing_room(each.missing_bytes)}"
             for each in move.copies
         ]
@@ -198,7 +198,7 @@ def copies_table(status: ClusterStatus) -> Table:
     addresses = {node.identifier: address_text((node.ip, node.meta_port)) for node in status.nodes}
     table = titled_table("copies", Column("node", no_wrap=True), Column("group", no_wrap=True), "state", "copied")
     for copy in status.replica_copies:
-        copied = f"{copy.copied_bytes / MB:.1f} of {copy.total_bytes / MB:.1f} MB{_missing_room(copy.missing_bytes)}"
+        copied = f"{copy.copied_bytes / MIB:.1f} of {copy.total_bytes / MIB:.1f} MB{_missing_room(copy.missing_bytes)}"
         table.add_row(escape(addresses.get(copy.node, str(copy.node))), group_name(copy.header), copy.state, copied)
     return table
 
@@ -220,7 +220,7 @@ def _databases(status: ClusterStatus) -> Table:
     title = "databases" if len(found) <= DATABASES_SHOWN else f"the largest of {len(found)} databases"
     table = titled_table(title, Column("database", overflow="fold"), *number_columns("MB", "MB to move"), "regions")
     for path, each in found[:DATABASES_SHOWN]:
-        regions = [f"{size / MB:.1f} MB in {group_name(header)}" for header, size in sorted(each.region_bytes.items())]
-        moving = f"{each.moving_bytes / MB:.1f}" if each.moving_bytes else ""
-        table.add_row(escape(path), f"{sum(each.region_bytes.values()) / MB:.1f}", moving, "\n".join(regions))
+        regions = [f"{size / MIB:.1f} MB in {group_name(header)}" for header, size in sorted(each.region_bytes.items())]
+        moving = f"{each.moving_bytes / MIB:.1f}" if each.moving_bytes else ""
+        table.add_row(escape(path), f"{sum(each.region_bytes.values()) / MIB:.1f}", moving, "\n".join(regions))
     return table

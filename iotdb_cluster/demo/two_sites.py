@@ -18,6 +18,7 @@ from iotdb_cluster.demo.link import Link
 from iotdb_cluster.demo.progress import STALL_S, StallGuard, start_nodes
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.system.launcher import command_for
+from iotdb_cluster.types.helpers.sizes import KIB
 from iotdb_cluster.types.identity import address_text
 
 SOURCE, TARGET = "root.plant", "root.ulm"
@@ -73,7 +74,7 @@ def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -
             link.fail_after(50_000)
             link.restore()
             _wait_until_delivered(edge, link)
-        console.print(f"{(link.sent_bytes + link.received_bytes) / 1_000:,.0f} kB have crossed the link.")
+        console.print(f"{(link.sent_bytes + link.received_bytes) / KIB:,.0f} kB have crossed the link.")
 
         tell("Checksums prove that the sides are equal. Then every point of the centre is compared with the files.")
         with _running([*words, "--verify"], console) as verifying:

@@ -14,6 +14,7 @@ from iotdb_cluster.cli.target import address_of, addresses_of, meta_node
 from iotdb_cluster.client.admin import status as admin
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, Sample
 from tests.client.reports import NODES, at, blind, group, healthy, report
@@ -180,7 +181,7 @@ def test_the_status_is_shown_and_is_json():
         "data 2",
         "none",
         "75%",
-        "root.a 4.0 0.7 3.0 MB in data 1 1.0 MB in data 2",
+        "root.a 3.8 0.7 2.9 MB in data 1 1.0 MB in data 2",
         "the source prepares its files",
         "spread [it]",
         "replicas: 3",
@@ -236,13 +237,13 @@ def test_moves_are_shown_with_what_each_member_of_the_target_has_copied():
     move = MoveReport(7, NodeId(1), NodeId(2), 256, "copying")
     known = [
         report(1, group(None, 1, 1), moves=(move,), slots_to_move=833),
-        report(2, moves=(dataclasses.replace(move, total_bytes=30_000_000, copied_bytes=12_000_000),)),
-        report(3, moves=(dataclasses.replace(move, total_bytes=9, copied_bytes=9, bytes_per_second=5_000_000),)),
+        report(2, moves=(dataclasses.replace(move, total_bytes=30 * MIB, copied_bytes=12 * MIB),)),
+        report(3, moves=(dataclasses.replace(move, total_bytes=9, copied_bytes=9, bytes_per_second=5 * MIB),)),
     ]
     assert known[1] == Report.from_json(known[1].to_json())
     status = merge_reports(known)
     (only,) = status.moves
-    assert [(2, 18_000_000, 0), (3, 0, 5_000_000)] == [(c.node, c.left_bytes, c.bytes_per_second) for c in only.copies]
+    assert [(2, 18 * MIB, 0), (3, 0, 5 * MIB)] == [(c.node, c.left_bytes, c.bytes_per_second) for c in only.copies]
     console = Console(width=160, record=True, file=open("/dev/null", "w"))  # noqa: SIM115
     show_status(status, console, ("127.0.0.1", 9001))
     text = console.export_text()

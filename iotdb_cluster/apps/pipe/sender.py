@@ -31,6 +31,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import NO_RECORD, PipeAccepted, Resync
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
 from iotdb_cluster.types.dates.datetimes import time_text
+from iotdb_cluster.types.helpers.sizes import KIB
 from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused, PipeSchema, Scope
 from iotdb_cluster.types.series_ranges import SeriesRanges
 from iotdb_cluster.types.spans import ALL_TIMES
@@ -394,5 +395,5 @@ class PipeSender:
         if task.work is not Work.SWEEP and self._timer.now_s() >= self._logged_at_s + PROGRESS_S:
             self._logged_at_s = self._timer.now_s()
             reached = time_text(outcome.done[-1].last, UTC, self._edge.precision)
-            sent = {"points": self.counts.points, "link_kb": self._centre.pace.link_bytes // 1_000}
+            sent = {"points": self.counts.points, "link_kb": self._centre.pace.link_bytes // KIB}
             log.info("pipe_catches_up", name=self._options.name, reached=reached, **sent)

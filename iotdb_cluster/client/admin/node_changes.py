@@ -9,7 +9,7 @@ from iotdb_cluster.client.admin.calls import MetaClient, ask_report
 from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
 from iotdb_cluster.client.admin.health.survey import Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.admin.status import MB, describe_moves
+from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     CommandRefused,
@@ -20,6 +20,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     Unreachable,
 )
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import NO_ANSWER_YET, MoveReport, Report
@@ -324,7 +325,7 @@ def _progress(report: Report, identifier: NodeId) -> str:
 def _copied(report: Report, moves: Sequence[MoveReport]) -> str:
     """What all groups still have to hand over, and the progress of the copies that the reporting node makes."""
     left = sum(each.moving_bytes for each in report.databases.values())
-    texts = f"{left / MB:.1f} MB still have to change groups" if left else "", describe_moves(moves)
+    texts = f"{left / MIB:.1f} MB still have to change groups" if left else "", describe_moves(moves)
     return "".join(f"; {text}" for text in texts if text)
 
 

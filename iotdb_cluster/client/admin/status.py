@@ -15,13 +15,13 @@ from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, ve
 from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import ComparisonReport, DatabaseReport, MoveReport, Report, group_name
 
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25
-MB = 1_000_000
 RECENT_REFUSAL_S = 3_600
 """Long enough for a collector that writes only a few times an hour."""
 
@@ -444,9 +444,9 @@ def describe_moves(moves: Sequence[MoveReport]) -> str:
     if not total:
         return ""
     if copied >= total:
-        return f"{total / MB:.1f} MB copied in {counted(len(copying), 'move')}"
+        return f"{total / MIB:.1f} MB copied in {counted(len(copying), 'move')}"
     rate = sum(move.bytes_per_second for move in copying)
     return (
-        f"{copied / MB:.1f} of {total / MB:.1f} MB copied at {rate / MB:.1f} MB/s, "
-        f"{(total - copied) / MB:.1f} MB left in {counted(len(copying), 'move')}"
+        f"{copied / MIB:.1f} of {total / MIB:.1f} MB copied at {rate / MIB:.1f} MB/s, "
+        f"{(total - copied) / MIB:.1f} MB left in {counted(len(copying), 'move')}"
     )

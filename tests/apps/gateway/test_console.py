@@ -16,6 +16,7 @@ from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_play
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.apps.standard_sql.port.rig import sql_port, write_works
 from tests.cli.outage_cases import OUTAGE_CASES
@@ -838,8 +839,8 @@ def test_the_cluster_page_names_nodes_by_address_and_uses_plain_words(visit: Vis
         move = {"source": 77, "target": node["identifier"], "slots": 5, "state": "fenced", "copies": []}
         problem = {"kind": "group_not_committing", "severity": "fault", "message": "The group 'data 77' is stuck."}
         cluster |= {"nodes": [node, other], "change": "node 77 is leaving", "moves": [move], "problems": [problem]}
-        copy = {"node": 77, "header": 77, "state": "waiting for room", "missing_bytes": 7_000_000}
-        cluster["replica_copies"] = [copy | {"total_bytes": 90_000_000, "copied_bytes": 30_000_000}]
+        copy = {"node": 77, "header": 77, "state": "waiting for room", "missing_bytes": 7 * MIB}
+        cluster["replica_copies"] = [copy | {"total_bytes": 90 * MIB, "copied_bytes": 30 * MIB}]
         state["members"]["data 77"] = [77]
         route.fulfill(json=state)
 
@@ -849,7 +850,7 @@ def test_the_cluster_page_names_nodes_by_address_and_uses_plain_words(visit: Vis
     expect(page.get_by_role("alert")).to_contain_text("The group 'data of [fd00::7]:9003' is stuck.")
     expect(page.locator(".node-card.down")).to_contain_text("being removed")
     expect(page.locator(".moves")).to_contain_text("finishing, while its writes wait")
-    expect(page.locator(".copies")).to_contain_text("30 MB of 90 MB [fd00::7]:9003 lacks 7.0 MB of free space")
+    expect(page.locator(".copies")).to_contain_text("30.0 MB of 90.0 MB [fd00::7]:9003 lacks 7.0 MB of free space")
     expect(page.locator(".groups tbody tr", has_text="data of [fd00::7]:9003")).to_contain_text("none")
     assert None is re.search(r"(?i)fenced|learner|\bterm\b|slot", page.locator("main").inner_text())
     page.unroute_all(behavior="wait")

@@ -89,7 +89,7 @@ def test_the_missing_room_includes_what_a_waiting_expiry_needs():
 def test_status_lists_each_copy_with_its_progress_or_its_missing_room():
     move = MoveReport(4, 1, 2, 9, "copying", total_bytes=50 * MIB, lacks_room=True)
     waiting = healthy(3, snapshots={2: WAITS_FOR_ROOM}, moves=(move,), **DISK)
-    copying = healthy(2, snapshots={1: SnapshotReport(90_000_000, 30_000_000)}, moves=(move,))
+    copying = healthy(2, snapshots={1: SnapshotReport(90 * MIB, 30 * MIB)}, moves=(move,))
     status = merge_reports([waiting, copying])
     assert [(2, 1, "copying", 0), (3, 2, "waiting for room", 68 * MIB)] == [
         (each["node"], each["header"], each["state"], each["missing_bytes"])
@@ -99,7 +99,7 @@ def test_status_lists_each_copy_with_its_progress_or_its_missing_room():
     show_overview(status, console)
     shown = console.export_text()
     assert "30.0 of 90.0 MB" in shown
-    assert "10.5 of 94.4 MB; lacks 68 MB of free space" in shown
+    assert "10.0 of 90.0 MB; lacks 68 MB of free space" in shown
     assert "MB left); lacks 38 MB of free space" in shown
 
 

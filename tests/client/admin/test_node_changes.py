@@ -11,6 +11,7 @@ from iotdb_cluster.client.admin.node_changes import (
     start_progress,
 )
 from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, RemoteError, Unreachable
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import GroupReport, MoveReport, Report
 from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
@@ -20,7 +21,7 @@ TARGET = ("c", 1)
 
 
 def move(source, target):
-    return MoveReport(1, source, target, 256, "copying", 4_000_000, 1_000_000, 500_000)
+    return MoveReport(1, source, target, 256, "copying", 4 * MIB, MIB, MIB // 2)
 
 
 @pytest.fixture

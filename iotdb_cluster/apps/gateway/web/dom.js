@@ -87,11 +87,16 @@ export function number(value) {
 
 export const counted = (count, one, many = `${one}s`) => `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
 
+// Writes a size as `size_text` does for the commands, in steps of 1,024.
 export function bytes(value) {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  let at = 0;
-  while (value >= 1000 && at < units.length - 1) { value /= 1000; at += 1; }
-  return `${value < 10 && at ? value.toFixed(1) : Math.round(value)} ${units[at]}`;
+  if (value < 1024) return counted(value, "byte");
+  const units = ["kB", "MB", "GB", "TB"];
+  let size = value / 1024;
+  while (Number(size.toFixed(1)) >= 1024 && units.length > 1) {
+    size /= 1024;
+    units.shift();
+  }
+  return `${size.toLocaleString("en", { minimumFractionDigits: 1, maximumFractionDigits: 1 })} ${units[0]}`;
 }
 
 const pad = (value, width = 2) => String(value).padStart(width, "0");

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
 from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES
 from iotdb_cluster.types.status.report import LinkReport
@@ -39,7 +40,7 @@ def slow(survey: Survey) -> Iterator[Finding]:
     for node, peers, link in _by_common_end(links):
         if _is_narrow(link):
             measured = (
-                f"{link.append_bytes / 1e6:.1f} MB of log took {link.append_ms / 1000:.1f} s, which is "
+                f"{link.append_bytes / MIB:.1f} MB of log took {link.append_ms / 1000:.1f} s, which is "
                 f"{_kbit(link) / 1000:.2g} Mbit/s"
             )
             other_remedy = ""
