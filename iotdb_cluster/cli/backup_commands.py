@@ -96,7 +96,9 @@ def backup(
         if archive.place.is_open_to_others(GENERATIONS):
             bar.say(f"other users can read {dest}, and its permissions cannot be changed: restrict the mount or share")
         before = next(archive.readable(lambda damage: bar.say(str(damage))), None)
-        source: Source | None = stopped if calls is None else RunningCluster(calls, before.nodes if before else {})
+        source: Source | None = stopped
+        if calls is not None:
+            source = stack.enter_context(closing(RunningCluster(calls, before.nodes if before else {})))
         assert source is not None, "it is one of the two"
         made = back_up(source, archive, before, began, bar, CheckPlan.of(archive, check_every, keep))
         bar.stop()
@@ -346,10 +348,11 @@ def publish(
         open_place(dest, "a published copy", (RECORDS,), to_write=True) as place,
         scratch_disk() as scratch,
         ProgressBar() as bar,
+        ExitStack() as stack,
     ):
         copy = PublishedCopy(place)
         preferred = {group: node for record in copy.records.values() for group, node in record.nodes}
-        source = RunningCluster(calls, preferred)
+        source = stack.enter_context(closing(RunningCluster(calls, preferred)))
         paths = _chosen(databases, source.state.databases, "the cluster")
         if keep_expired is not None:
             copy.set_keeps_expired(keeps=keep_expired)

@@ -1,6 +1,7 @@
 """Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from time import sleep
@@ -20,12 +21,15 @@ from iotdb_cluster.cluster.transfer.range_sources import RangeSources, RangeUnav
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode, Unreachable
 from iotdb_cluster.pending import drive
+from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest
+from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.storage.slots.moves import GroupSlots
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.buckets import Buckets
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.precision import GREATEST_TIME
 
 T = TypeVar("T")
 Work = Callable[[OfferedPart], None]
@@ -33,6 +37,8 @@ Work = Callable[[OfferedPart], None]
 CALL_TIMEOUT_MS = 60_000
 READ_TIMEOUT_MS = 10_000
 """After that time without progress, another replica is asked."""
+WITHDRAW_TIMEOUT_MS = 2_000
+"""A finished command waits only so long for a node that has made an offer."""
 ATTEMPTS = 8
 """How often a part is offered again, because a node failed or its slot moved."""
 REPAIR_WAIT_S = 15
@@ -104,7 +110,7 @@ class _Offer:
 class RunningCluster:
     """Implements `Source`. Each database has everything that was acknowledged before this object was made.
 
-    `preferred` names the replica to ask first in each data group.
+    `preferred` names the replica to ask first in each data group. Call `close` at the end.
     """
 
     def __init__(self, calls: Calls, preferred: Mapping[int, int]) -> None:
@@ -117,6 +123,17 @@ class RunningCluster:
         self._doubtful: set[str] = set()
         self._silent: set[int] = set()
         """The helpers that have made no offer. They are asked last, because an offer may end during that wait."""
+        self._withdrawals: list[tuple[int, PeriodsRequest]] = []
+        """The node of each offer so far, and the request that ends it."""
+
+    def close(self) -> None:
+        """Withdraw all offers. While a node has one, it keeps replaced files, and orders no history."""
+        self._offers = []
+        while self._withdrawals:
+            node, request = self._withdrawals.pop()
+            # The offer may have ended already. If its node cannot be reached, it expires.
+            with suppress(RequestError):
+                self._calls.call("backupPeriods", node, encode_record(request), timeout_ms=WITHDRAW_TIMEOUT_MS)
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         def attempt() -> OfferedPart:
@@ -200,7 +217,7 @@ class RunningCluster:
         group = self.state.group_of_bucket(path, bucket)
         answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None, True)
         self.preferred[group] = answer.node
-        history = RemoteHistory.of(answer.snapshot, self._ask)
+        history = self._history_of(answer.node, answer.snapshot)
         slots = slots_in(history.manifest.context)
         membership, _ = Membership.decode(history.manifest.context)
         others = sorted(membership.all_voters - {answer.node}, key=lambda node: (node in self._silent, node))
@@ -211,11 +228,23 @@ class RunningCluster:
     async def _helper(self, path: str, bucket: int, node: int, offer: RemoteHistory) -> RemoteHistory:
         self._silent.add(node)
         answer = self._calls.call("backupOffer", path, node, bucket or None, True)
-        history = RemoteHistory.of(answer.snapshot, self._ask)
+        history = self._history_of(answer.node, answer.snapshot)
         # The directory names the group. After a move, the indexes would be those of another log.
         if answer.node != node or history.directory != offer.directory:
             raise Unreachable(f"node {node} does not offer its files of {path}")
         self._silent.discard(node)
+        return history
+
+    def _history_of(self, node: int, snapshot: bytes) -> RemoteHistory:
+        """Decode an offer, and note it for `close`. One before format 9 has no number, so it can only expire."""
+        history = RemoteHistory.of(snapshot, self._ask)
+        if history.number and history.manifest.databases:
+            # An earlier release lists the periods instead, so the request names a database that it has.
+            path = history.manifest.databases[0].path
+            request = PeriodsRequest(
+                history.number, path, GREATEST_TIME, GREATEST_TIME, Detail.KNOWN_CHECKSUMS, withdraws=True
+            )
+            self._withdrawals.append((node, request))
         return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:

@@ -138,6 +138,9 @@ class OfferedFiles:
         if offer is None or offer.history is None:
             raise PathNotFound(f"the offer {asked.offer} of this node has ended")
         try:
+            if asked.withdraws:
+                self.withdraw(offer)
+                return encode_record(PeriodsPage((), has_more=False))
             page = self._computed_page(offer.history, asked) if reads_files else offer.history.page(asked)
             return encode_record(page)
         except FileNotFoundError as error:

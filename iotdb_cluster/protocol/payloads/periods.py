@@ -88,6 +88,8 @@ class PeriodsRequest:
     first: Annotated[int, 3]
     last: Annotated[int, 4]
     detail: Annotated[Detail, 5]
+    withdraws: Annotated[bool, 6] = False
+    """The caller has finished, so the offer ends. Releases before 0.9.1 ignore this, and let the offer expire."""
 
 
 @dataclass(frozen=True, slots=True)

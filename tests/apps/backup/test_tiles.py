@@ -119,6 +119,13 @@ def test_a_backup_does_not_wait_for_the_checksum_of_a_large_period(server, dest,
     assert len(PUMPS) == saved_tiles(server, dest)
 
 
+@pytest.mark.parametrize("command", ["backup", "publish"])
+def test_a_finished_command_leaves_no_offer_that_would_stop_the_ordering(server, dest, command):
+    server.run(command, dest)
+    (member,) = server.node._process._node.groups
+    assert 0 == len(member.offers._sender._offered)
+
+
 def test_a_restore_counts_the_memory_of_only_those_files_that_it_reads_together(server, dest, monkeypatch):
     order(server)
     monkeypatch.setattr(saved_files, "decoded_bytes", lambda path, limit_bytes: 300 * MIB)

@@ -1,5 +1,6 @@
 """Runs the code of `backup`, `backup --verify`, `restore` and `restore --merge` against the cluster of a story."""
 
+from contextlib import closing
 from datetime import UTC, datetime
 from unittest.mock import Mock, patch
 
@@ -35,7 +36,7 @@ class Backups:
         """Return the name of the new generation."""
         source = RunningCluster(Calls(self._cluster), {})
         now = datetime.fromtimestamp(self._cluster.now / 1_000, UTC)
-        with open_archive(self._directory, to_write=True) as archive:
+        with closing(source), open_archive(self._directory, to_write=True) as archive:
             before = self._newest and archive.load(self._newest)
             self._newest = back_up(source, archive, before, now, Mock()).name
         return self._newest
