@@ -1,6 +1,7 @@
 """Runs the flushes and compactions of a replica in the background."""
 
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import nullcontext
 from typing import Protocol
 
 from iotdb_cluster.clock import Deadline
@@ -16,6 +17,7 @@ from iotdb_cluster.errors import Fault, JobFailed, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.jobs.job import Job
+from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
@@ -61,6 +63,9 @@ class Flusher:
         self._space = SpacePolicy(member, member.context.clock)
         self._flushes = FlushTiming(member, self._space)
         self._compactions = CompactionTiming(member.context.clock.now_ms(), member.context.background, member.group)
+        self._optional = member.context.optional_jobs[Work.FOLDS]
+        self._restrictions: tuple[bool, frozenset[str]] = (False, frozenset())
+        """Whether only splits could begin at the last search, and which files were postponed."""
         self._checked_room = 0
         """The bytes that a compaction could use at the last search."""
         self._is_memory_full = False
@@ -211,11 +216,16 @@ class Flusher:
         begun_ms = clock.now_ms()
         if self._compactions.take_sweep(begun_ms):
             store.jobs.begin_sweep()
+        only_splits, postponed = self._check_restrictions()
         search = self._compactions.due_search(begun_ms, self._flushes.flushed_at_ms)
         if search is None:
             return
         job = store.jobs.begin_compaction(
-            self._check_room(), self._must_stop_compaction, may_fold=search is Search.ALL_WORK
+            self._check_room(),
+            self._must_stop_compaction,
+            may_fold=search is Search.ALL_WORK,
+            only_splits=only_splits,
+            postponed=postponed,
         )
         if job is None:
             self._compactions.note_nothing_found(search)
@@ -227,9 +237,19 @@ class Flusher:
 
         self.run(job, finish)
 
+    def _check_restrictions(self) -> tuple[bool, frozenset[str]]:
+        """Return whether only splits may begin, and which files are postponed. A change calls for a new search."""
+        restrictions = self._optional.must_wait(), frozenset(self._optional.paused(self._member.group))
+        if restrictions != self._restrictions:
+            self._restrictions = restrictions
+            self._compactions.reopen(*Search)
+        return restrictions
+
     def _must_stop_compaction(self) -> bool:
-        """For any thread."""
+        """For the thread of the job."""
         member = self._member
+        if self._optional.must_stop():
+            return True
         return self._is_fence_up() or member.store.history.is_copying or member.room.has_no_spare_now()
 
     def request(self) -> None:
@@ -262,8 +282,10 @@ class Flusher:
             finish()
 
         def work() -> None:
+            inputs = job.optional_inputs
             try:
-                job.run()
+                with self._optional.attempt(self._member.group, inputs) if inputs else nullcontext():
+                    job.run()
             except Fault as fault:
                 runtime.call_soon(raising(fault))
             except RequestError:

@@ -9,9 +9,10 @@ from iotdb_cluster.cluster.replication.peers import Peers
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.timeseries.jobs.optional_jobs import OPTIONAL_WORK, OptionalJobs
 from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.system.background_time import BackgroundTime
-from iotdb_cluster.system.machine_memory import LargeQueries
+from iotdb_cluster.system.background_time import BackgroundTime, Work
+from iotdb_cluster.system.machine_memory import LargeQueries, Memory
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.identity import Node, NodeId
@@ -55,6 +56,7 @@ class Context:
     large_queries: LargeQueries = field(default_factory=LargeQueries)
     admission: Admission = field(default_factory=Admission)
     background: BackgroundTime = field(init=False)
+    optional_jobs: dict[Work, OptionalJobs] = field(init=False)
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()
@@ -74,6 +76,12 @@ class Context:
 
     def __post_init__(self) -> None:
         self.background = BackgroundTime(self.clock)
+        self.optional_jobs = {
+            work: OptionalJobs(work, self.disk, self.clock, self._read_memory) for work in OPTIONAL_WORK
+        }
+
+    def _read_memory(self) -> Memory:
+        return self.large_queries.read_memory()
 
     @property
     def is_disk_hanging(self) -> bool:

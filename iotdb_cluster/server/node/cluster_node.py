@@ -286,6 +286,8 @@ class ClusterNode:
         is_blind = self.identity.cluster_id is None
         if not is_blind:
             self._controllers.replicas.begin_cold_start()
+        for jobs in self.context.optional_jobs.values():
+            jobs.open()
         self._directory.record_start()
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=is_blind)
 
@@ -395,6 +397,8 @@ class ClusterNode:
         """Let `live` and the tasks beside it return soon; from any thread."""
         self._end.resolve(None)
         self.copies.end()
+        for jobs in self.context.optional_jobs.values():
+            jobs.stop()
         self._controllers.membership.wake()
 
     async def hand_over(self) -> None:

@@ -66,6 +66,7 @@ class OrderingKeeper:
         self._offers = offers
         self._end = end
         self._floors = DiskFloors.of_mb(context.settings.disk_reserve_mb)
+        self._optional = context.optional_jobs[Work.ORDERING]
         self._round_at_ms = 0
         self._takes_earlier_releases = False
         self._latest_versions: dict[DataGroupMember, int] = {}
@@ -144,12 +145,17 @@ class OrderingKeeper:
 
     def _plan(self, member: DataGroupMember, database: str) -> OrderingPlan | None:
         # A copy or a backup that reads from this node would keep the old files on the disk beside the tiles.
-        if self._must_wait(member) or self._offers.serves_copy:
+        if self._must_wait(member) or self._offers.serves_copy or self._optional.must_wait():
             return None
         limits = self._limits(member, database, minds_room=True)
         # The store has noted the damage for its repair.
         with suppress(FileDamaged), self._context.background.step(Work.ORDERING):
-            return member.store.ordering.plan(database, limits, takes_earlier_releases=self._takes_earlier_releases)
+            return member.store.ordering.plan(
+                database,
+                limits,
+                takes_earlier_releases=self._takes_earlier_releases,
+                postponed=self._optional.paused(member.group),
+            )
         return None
 
     def _must_wait(self, member: DataGroupMember) -> bool:
@@ -170,12 +176,14 @@ class OrderingKeeper:
         store, inputs = member.store, plan.choice.files
 
         def must_stop(next_bytes: int) -> bool:
-            return self._must_stop(member, next_bytes) or store.ordering.is_disputed(inputs)
+            return (
+                self._optional.must_stop() or self._must_stop(member, next_bytes) or store.ordering.is_disputed(inputs)
+            )
 
         job = await self._in_turn(lambda: None if member.is_closed else store.ordering.begin(plan, must_stop))
         if job is None:
             return False
-        await self._write(job)
+        await self._write(job, member, plan)
         # The replica switches to the new files as its next job.
         while store.ordering.is_running:
             await self._pause(POLL_MS)
@@ -188,9 +196,10 @@ class OrderingKeeper:
         log.info(event, group=member.group, database=plan.choice.database, first=first, last=last, files=len(inputs))
         return is_done
 
-    async def _write(self, job: Job) -> None:
+    async def _write(self, job: Job, member: DataGroupMember, plan: OrderingPlan) -> None:
         """`finish` hands a failure to the store, which logs it, pauses the inputs, and keeps it for `status`."""
-        with suppress(JobFailed), self._context.background.step(Work.ORDERING):
+        attempt = self._optional.attempt(member.group, plan.choice.files)
+        with suppress(JobFailed), self._context.background.step(Work.ORDERING), attempt:
             job.run()
         with suppress(JobFailed):
             await self._in_turn(job.finish)

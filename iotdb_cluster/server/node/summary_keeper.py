@@ -1,6 +1,7 @@
 """Writes the summaries of this node's stores in the background (docs/internals/storage.md, "Summaries")."""
 
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
@@ -10,6 +11,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.server.query.scan.summaries.upkeep import unfolded_files, unsummarized_files, write_next_summary
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.formats import Feature, supports
@@ -18,7 +20,7 @@ IDLE_MS = 10_000
 
 
 class _Stopped(Exception):
-    """The node stops, or has given up the replica."""
+    """The node stops, is short of memory, or has given up the replica."""
 
 
 class SummaryKeeper:
@@ -64,14 +66,20 @@ class SummaryKeeper:
         return self._cluster.member is not None and supports(self._cluster.state.format, Feature.SUMMARIES)
 
     def _write_next(self, member: DataGroupMember) -> bool:
+        optional = self._context.optional_jobs[Work.SUMMARIES]
+
         def check() -> None:
-            if self._end.done or member.store.summaries.is_closed:
+            if optional.must_stop() or member.store.summaries.is_closed:
                 raise _Stopped
 
-        with suppress(_Stopped):
-            check()
-            return write_next_summary(member.store, self._has_room_for, check)
-        return False
+        @contextmanager
+        def attempt(inputs: Sequence[DataFile]) -> Iterator[None]:
+            with optional.attempt(member.group, inputs), suppress(_Stopped):
+                yield
+
+        if optional.must_wait() or member.store.summaries.is_closed:
+            return False
+        return write_next_summary(member.store, self._has_room_for, check, attempt, optional.paused(member.group))
 
     def _has_room_for(self, size: int) -> bool:
         """A summary only saves time. So it takes nothing of the reserve, and leaves at least what a copy leaves."""

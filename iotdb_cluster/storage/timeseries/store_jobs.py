@@ -235,6 +235,7 @@ class StoreJobs:
         *,
         may_fold: bool = False,
         only_splits: bool = False,
+        postponed: frozenset[str] = frozenset(),
     ) -> Job | None:
         """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
 
@@ -242,18 +243,23 @@ class StoreJobs:
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
         job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
-        four times. Raise `Busy` if another job runs.
+        four times. Only a split takes a `postponed` file. Raise `Busy` if another job runs.
         """
         self.check_idle()
         self._compaction_room = most_bytes
-        usable, splits = self._usable_databases(), self._files.place.splits
+        usable = self._usable_databases(postponed)
+        splits = self._files.place.splits
         if only_splits:
             choice = next_split(usable, splits, most_bytes)
         else:
             choice = self._chooser.choose(usable, self._files.place.settings, most_bytes, splits, may_fold=may_fold)
         if isinstance(choice, Survey):
             return self._begin_survey(choice, has_room=most_bytes >= _SURVEY_ROOM_BYTES)
-        return None if choice is None else self._begin_chosen(choice, lambda next_bytes: should_stop())
+        if choice is None:
+            return None
+        job = self._begin_chosen(choice, lambda next_bytes: should_stop())
+        job.optional_inputs = () if choice.is_split else choice.files
+        return job
 
     def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> Job | None:
         """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`.
@@ -286,12 +292,12 @@ class StoreJobs:
         unusable = self._files.place.health.unusable
         return self._space.waiting([Usable(database, unusable) for database in databases], reclaim)
 
-    def _usable_databases(self) -> list[Usable]:
+    def _usable_databases(self, postponed: frozenset[str] = frozenset()) -> list[Usable]:
         """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
         paused = self._files.place.health.unusable | self._reserved_paths
-        return [Usable(databases[path], paused) for path in sorted(databases) if path not in unnamed]
+        return [Usable(databases[path], paused, postponed) for path in sorted(databases) if path not in unnamed]
 
     def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]

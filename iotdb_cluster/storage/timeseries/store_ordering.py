@@ -1,6 +1,6 @@
 """Orders one span of a store at a time, beside its other jobs (docs/internals/storage.md, "Ordering a span")."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
@@ -78,7 +78,9 @@ class StoreOrdering:
             return []
         return [due for due in due_spans(owner.files, self._with_sweep(limits)) if not _is_expiring(due, owner)]
 
-    def plan(self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool) -> OrderingPlan | None:
+    def plan(
+        self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool, postponed: Container[str] = ()
+    ) -> OrderingPlan | None:
         """Raise `FileDamaged` if an index cannot be read. The next plan leaves that span out."""
         with self._history.pinned(database) as present:
             if present is None:
@@ -88,6 +90,8 @@ class StoreOrdering:
 
             def is_allowed(due: DueSpan) -> bool:
                 if _is_expiring(due, present.owner) or self.is_disputed(due.files):
+                    return False
+                if any(file.directory_path in postponed for file in due.files):
                     return False
                 # A file may cross the span. A plan that `_holds` refuses for its other times would be chosen for ever.
                 if not self._are_usable(present.files.between(*span_of(due.files))):

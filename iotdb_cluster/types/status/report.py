@@ -8,6 +8,7 @@ import dataclasses
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import Any, TypeVar, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
@@ -226,6 +227,17 @@ class StartFileReport:
     """How long ago the node wrote it again from memory. None while it has not."""
 
 
+class FailureCause(StrEnum):
+    """Why a job waits."""
+
+    PROOF = "proof"
+    """It would have lost or changed points."""
+    MEMORY = "memory"
+    """The machine has only its reserve of memory left."""
+    DEATHS = "deaths"
+    """The node has died during this job, several times in a row."""
+
+
 @dataclass(frozen=True, slots=True)
 class FailedJobReport:
     """The job of a replica that has failed most often. Its reason names series, so only the log has that."""
@@ -235,6 +247,10 @@ class FailedJobReport:
     retry_in_ms: int
     refuses_writes: bool = False
     """True for a flush, once the memory is full."""
+    cause: str = FailureCause.PROOF.value
+    """A value of `FailureCause`."""
+    work: str = ""
+    """`compaction`, `ordering` or `summaries`, unless the cause is a proof."""
 
 
 @dataclass(frozen=True, slots=True)

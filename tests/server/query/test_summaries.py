@@ -11,7 +11,10 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
+from iotdb_cluster.storage.timeseries.jobs.optional_jobs import OptionalJobs
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
+from iotdb_cluster.system.background_time import Work
+from iotdb_cluster.system.machine_memory import PLENTY
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, Partial, PartialFunction, RowChoice
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -265,7 +268,8 @@ def test_a_summary_neither_takes_the_reserve_nor_ends_the_wait_of_expiry(free_by
     context = Mock(may_expiry_wait=may_expiry_wait)
     context.settings.disk_reserve_mb = 1
     context.disk.free_bytes.return_value = free_bytes
-    SummaryKeeper(context, Mock(), Mock(), Pending())._write_next(Mock(store=aged.store))
+    context.optional_jobs = {Work.SUMMARIES: OptionalJobs(Work.SUMMARIES, Mock(), Mock(now_ms=int), lambda: PLENTY)}
+    SummaryKeeper(context, Mock(), Mock(), Pending())._write_next(Mock(store=aged.store, group=1))
     assert is_written == bool(aged.summary_paths)
 
 

@@ -6,7 +6,7 @@ from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text, timestamp_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.damage import REWRITE_ADVICE, set_aside_advice, shell_word
-from iotdb_cluster.types.status.report import FailedJobReport, Report, UnavailableReport, group_name
+from iotdb_cluster.types.status.report import FailedJobReport, FailureCause, Report, UnavailableReport, group_name
 
 
 def damaged(survey: Survey) -> Iterator[Finding]:
@@ -87,15 +87,34 @@ def flush_failing(survey: Survey) -> Iterator[Finding]:
 def compaction_failing(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         for job in report.failed_compactions:
-            yield about_node(
-                report.node,
-                f"has given up a compaction in {group_name(job.header)}, because it would have lost or changed points. "
-                f"The old files stay, so nothing is lost. {_retry_text(job, 'compaction_failed')}",
-            )
+            yield about_node(report.node, _compaction_text(job))
+
+
+def _compaction_text(job: FailedJobReport) -> str:
+    paused = f"has paused background work ({job.work}) in {group_name(job.header)}"
+    effect = f"Nothing is lost, but queries get slower over time. {_next_attempt_text(job)}"
+    if job.cause == FailureCause.MEMORY:
+        return (
+            f"{paused}, because its machine had only the reserve of memory left. {effect} "
+            "If this lasts, stop other programs on that machine, or give it more memory."
+        )
+    if job.cause == FailureCause.DEATHS:
+        return (
+            f"{paused}, because it has died repeatedly during the same job. {effect} "
+            "Unless these were power cuts, give the machine more memory, and report the event job_paused as a bug."
+        )
+    return (
+        f"has given up a compaction in {group_name(job.header)}, because it would have lost or changed points. "
+        f"The old files stay, so nothing is lost. {_retry_text(job, 'compaction_failed')}"
+    )
+
+
+def _next_attempt_text(job: FailedJobReport) -> str:
+    return f"Attempt {job.attempts + 1} is due in {duration_text(job.retry_in_ms / 1000)}."
 
 
 def _retry_text(job: FailedJobReport, event: str) -> str:
     return (
-        f"Attempt {job.attempts + 1} is due in {duration_text(job.retry_in_ms / 1000)}. The event {event} in its log "
-        "has the cause. If only this node fails, check its memory and disk. Otherwise, report that event as a bug."
+        f"{_next_attempt_text(job)} The event {event} in its log has the cause. "
+        "If only this node fails, check its memory and disk. Otherwise, report that event as a bug."
     )

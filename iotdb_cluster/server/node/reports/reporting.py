@@ -100,7 +100,7 @@ def node_report(
         needed_series_bytes=reachability.series_fit.own_needed_bytes,
         old_senders=old_senders(state, context.old_sender_steps),
         kept_log_bytes=sum(member.log_keeper.archive.size_bytes for member in groups),
-        failed_compactions=tuple(_failed_compactions(groups, now_ms)),
+        failed_compactions=(*_failed_compactions(groups, now_ms), *_paused_jobs(context, groups, now_ms)),
         failed_flushes=tuple(_failed_flushes(groups, now_ms)),
     )
     report = _with_peers(report, state, introductions)
@@ -279,6 +279,19 @@ def _failed_compactions(groups: DataGroups, now_ms: int) -> Iterator[FailedJobRe
     for member in groups:
         if (job := member.store.health.failed_jobs.compaction) is not None:
             yield FailedJobReport(NodeId(member.group), job.attempts, job.retry_in_ms(now_ms))
+
+
+def _paused_jobs(context: Context, groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
+    """Report optional jobs only during their pauses. So two power cuts by chance raise no lasting alarm."""
+    for member in groups:
+        for work, jobs in context.optional_jobs.items():
+            paused = [job for path, job in jobs.paused(member.group).items() if member.store.files.has_file(path)]
+            if paused:
+                job = max(paused, key=lambda job: job.attempts)
+                retry_in_ms = job.retry_in_ms(now_ms)
+                yield FailedJobReport(
+                    NodeId(member.group), job.attempts, retry_in_ms, cause=str(job.reason), work=str(work)
+                )
 
 
 def _failed_flushes(groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:

@@ -36,6 +36,8 @@ class Usable:
     database: Database
     paused: frozenset[str]
     """The paths of the files that are damaged, are being ordered, or wait after a failed job."""
+    postponed: frozenset[str] = frozenset()
+    """The paths of the files that only a split may take; see `OptionalJobs`."""
 
     def allows(self, file: DataFile) -> bool:
         """True if a job may take this file alone."""
@@ -43,8 +45,9 @@ class Usable:
 
     def least_version_in(self, partition: Partition) -> float:
         """No merge may reach across a paused file. The newer files of its partition are still merged."""
-        files = self.database.files.between(*partition.span) if self.paused else ()
-        return max([file.version + 1 for file in files if not self.allows(file)], default=-inf)
+        files = self.database.files.between(*partition.span) if self.paused or self.postponed else ()
+        waiting = [file for file in files if not self.allows(file) or file.directory_path in self.postponed]
+        return max([file.version + 1 for file in waiting], default=-inf)
 
 
 class _IndexMissing(Exception):

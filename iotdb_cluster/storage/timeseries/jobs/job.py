@@ -4,7 +4,7 @@ The runtime's thread begins and finishes a job; any thread may run it. A job rea
 writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import JobFailed, RequestError
@@ -12,7 +12,7 @@ from iotdb_cluster.storage.timeseries.jobs.leftovers import EmptyDirectories
 from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
@@ -74,6 +74,8 @@ class Job:
         self._on_end = on_end
         self._error: BaseException | None = None
         self._done = False
+        self.optional_inputs: Sequence[DataFile] = ()
+        """The files of a compaction that may wait; see `OptionalJobs`. Empty for all other jobs."""
 
     def run(self) -> None:
         """Do the work and make it durable. Raise the error that stops it, usually `StorageFailure`."""

@@ -25,14 +25,15 @@ class FailedJob:
 
     @property
     def pause_ms(self) -> int:
-        return min(FIRST_PAUSE_MS << (self.attempts - 1), LONGEST_PAUSE_MS)
+        doublings = min(self.attempts - 1, LONGEST_PAUSE_MS.bit_length())
+        return min(FIRST_PAUSE_MS << doublings, LONGEST_PAUSE_MS)
 
     def retry_in_ms(self, now_ms: int) -> int:
         return self.pause_ms if self.retry_at_ms is None else max(0, self.retry_at_ms - now_ms)
 
 
 class FailedJobs:
-    """The last failure of each input. Only the runtime's thread changes it, and any thread may read it.
+    """The last failure of each input. One thread at a time changes it, and any thread may read it.
 
     The pause belongs to the inputs, because the next choice may put the same files into another job.
     """
@@ -64,9 +65,9 @@ class FailedJobs:
         jobs = (job for path, job in self.by_input.items() if path != MEMORY)
         return max(jobs, key=lambda job: job.attempts, default=None)
 
-    def note(self, inputs: Collection[str], reason: str) -> None:
+    def note(self, inputs: Collection[str], reason: str, least_attempts: int = 1) -> None:
         earlier = [self.by_input[path].attempts for path in inputs if path in self.by_input]
-        job = FailedJob(reason, 1 + max(earlier, default=0))
+        job = FailedJob(reason, max(least_attempts, 1 + max(earlier, default=0)))
         self.by_input = self.by_input | dict.fromkeys(inputs, job)
         self._due_at_ms = 0
 

@@ -1,31 +1,38 @@
 """Brings the summaries of a store up to date, one at a time."""
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 
 import structlog
 
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unfolded_count, unsummarized_count
 
 log = structlog.get_logger()
 
+Attempt = Callable[[Sequence[DataFile]], AbstractContextManager[object]]
+"""Gives the context in which a summary of these files is computed; see `OptionalJobs`."""
+
 
 def write_next_summary(
     store: GroupStore,
     has_room_for: Callable[[int], bool] = lambda size: True,
     check: Callable[[], None] = lambda: None,
+    attempt: Attempt = nullcontext,
+    postponed: Collection[str] = (),
 ) -> bool:
     """Compute one summary that is missing or outdated. False if there is none, or no room for it.
 
     It needs no job of the store, so flushes and compactions go on meanwhile. `check` may stop it by an exception.
+    Spans with a `postponed` file wait.
     """
     databases = store.schema.databases()
     store.summaries.keep_only(databases)
-    return any(_write_next(store, database, has_room_for, check) for database in databases)
+    return any(_write_next(store, database, has_room_for, check, attempt, postponed) for database in databases)
 
 
 def unsummarized_files(store: GroupStore) -> int:
@@ -47,22 +54,26 @@ def unfolded_files(store: GroupStore) -> int:
 
 
 def _write_next(
-    store: GroupStore, database: str, has_room_for: Callable[[int], bool], check: Callable[[], None]
+    store: GroupStore,
+    database: str,
+    has_room_for: Callable[[int], bool],
+    check: Callable[[], None],
+    attempt: Attempt,
+    postponed: Collection[str],
 ) -> bool:
     summaries = store.summaries
     summaries.remove_unusable(database)
     with store.reads.pinned_files(database) as (files, access):
         coverage = summaries.coverage(database, files)
-        span = (
-            next_span(files, coverage, access.opened.damaged_paths) if has_room_for(summaries.refused_bytes) else None
-        )
+        unusable = {*access.opened.damaged_paths, *postponed}
+        span = next_span(files, coverage, unusable) if has_room_for(summaries.refused_bytes) else None
         if span is None:
             # Nothing replaces them for now, and they may have the values of points that the files no longer have.
             for summary in filter(coverage.outdated.__contains__, coverage.summaries):
                 summaries.remove(database, summary)
             return False
         # The store has noted the damage for its repair, and the next plan leaves that file out.
-        with suppress(FileDamaged):
+        with attempt(files.between(*span)), suppress(FileDamaged):
             content = build_summary(database, files, access, span, check)
             data = encode_summary(content)
             if not has_room_for(len(data)):

@@ -1,0 +1,140 @@
+"""Keeps the jobs that only save time from taking a node down (docs/internals/storage.md, "Optional jobs")."""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from threading import Lock
+
+import structlog
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage.timeseries.jobs.unfinished_jobs import (
+    UnfinishedJob,
+    load_unfinished_jobs,
+    save_unfinished_jobs,
+)
+from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJob, FailedJobs
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.system.background_time import Work
+from iotdb_cluster.system.machine_memory import Memory
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.status.report import FailureCause
+
+log = structlog.get_logger()
+
+OPTIONAL_WORK = (Work.FOLDS, Work.ORDERING, Work.SUMMARIES)
+
+SUSPICIOUS_DEATHS = 2
+"""One death says nothing about a job, because a power cut can meet any."""
+
+MEMORY_CHECK_MS = 50
+"""A job asks after each row group whether it must stop. Reading the machine's memory so often would slow it down."""
+
+
+class OptionalJobs:
+    """Stops and pauses the jobs of one kind, in all groups of a node.
+
+    One thread runs these jobs, one at a time, each within `attempt`. Any thread may use the other methods.
+
+    The pauses are those of failed jobs, but the store does not know them. So they hold up no split, and no rewrite
+    on a full disk, even if it has the same inputs.
+    """
+
+    def __init__(self, work: Work, disk: Disk, clock: Clock, read_memory: Callable[[], Memory]) -> None:
+        self._work = work
+        self._disk = disk
+        self._path = f"unfinished-{work}"
+        self._clock = clock
+        self._read_memory = read_memory
+        self._lock = Lock()
+        self._failures: dict[GroupId, FailedJobs] = {}
+        self._unfinished: list[UnfinishedJob] = []
+        """The jobs of earlier starts that have not been completed since."""
+        self._is_running = False
+        self._gives_way = False
+        """True once the running job has been told to stop for lack of memory."""
+        self._is_node_stopping = False
+        self._was_memory_short = False
+        self._check_memory_at_ms = 0
+
+    def open(self) -> None:
+        """Pause the jobs during which the node keeps dying. Their pauses begin at this start."""
+        self._unfinished = load_unfinished_jobs(self._disk, self._path)
+        for job in self._unfinished:
+            if job.deaths >= SUSPICIOUS_DEATHS:
+                self._pause(job.group, job.inputs, FailureCause.DEATHS, least_attempts=job.deaths)
+
+    def stop(self) -> None:
+        """End the running job, and allow no other. Otherwise a planned stop would count as a death."""
+        self._is_node_stopping = True
+
+    # -- before a job
+
+    def paused(self, group: GroupId) -> dict[str, FailedJob]:
+        """The files that no job of this kind may take now, by their paths in the group's directory."""
+        failures = self._failures.get(group)
+        if not failures:
+            return {}
+        with self._lock:
+            failures.advance(self._clock.now_ms())
+        return {path: job for path, job in failures.by_input.items() if job.is_paused}
+
+    def must_wait(self) -> bool:
+        """True if no job of this kind should begin.
+
+        While memory is short, one paused job shows that in `status`. All others would only stop like it.
+        """
+        jobs = (job for group in list(self._failures) for job in self.paused(group).values())
+        has_given_way = any(job.reason == FailureCause.MEMORY for job in jobs)
+        return self._is_node_stopping or (has_given_way and self._is_memory_short())
+
+    # -- during a job
+
+    @contextmanager
+    def attempt(self, group: GroupId, files: Iterable[DataFile]) -> Iterator[None]:
+        """Run a job with these inputs. Any exception but a `RequestError` stops the node, and counts as a death."""
+        inputs = frozenset(file.directory_path for file in files)
+        deaths = max([job.deaths for job in self._unfinished if job.is_continued_by(group, inputs)], default=0)
+        others = [job for job in self._unfinished if not job.is_continued_by(group, inputs)]
+        save_unfinished_jobs(self._disk, self._path, [*others, UnfinishedJob(group, inputs, deaths + 1)])
+        self._gives_way = False
+        self._is_running = True
+        try:
+            yield
+        except RequestError:
+            self._end_attempt(group, inputs, others)
+            raise
+        self._end_attempt(group, inputs, others)
+
+    def must_stop(self) -> bool:
+        """True if the job within `attempt` must end without an effect. No other job is ever told so."""
+        if not self._is_running:
+            return False
+        self._gives_way = self._gives_way or self._is_memory_short()
+        return self._gives_way or self._is_node_stopping
+
+    def _end_attempt(self, group: GroupId, inputs: frozenset[str], others: list[UnfinishedJob]) -> None:
+        """A job that was stopped here has not shown that it is harmless, so its earlier deaths still count."""
+        self._is_running = False
+        if self._gives_way:
+            self._pause(group, inputs, FailureCause.MEMORY)
+        elif not self._is_node_stopping:
+            self._unfinished = others
+            with self._lock:
+                self._failures.get(group, FailedJobs()).forget(inputs)
+        save_unfinished_jobs(self._disk, self._path, self._unfinished)
+
+    def _pause(self, group: GroupId, inputs: frozenset[str], cause: FailureCause, least_attempts: int = 1) -> None:
+        with self._lock:
+            failures = self._failures.setdefault(group, FailedJobs())
+            failures.note(inputs, cause, least_attempts)
+            failures.advance(self._clock.now_ms())
+        log.warning("job_paused", work=str(self._work), cause=str(cause), group=group, files=sorted(inputs))
+
+    def _is_memory_short(self) -> bool:
+        now_ms = self._clock.now_ms()
+        if now_ms >= self._check_memory_at_ms:
+            self._check_memory_at_ms = now_ms + MEMORY_CHECK_MS
+            self._was_memory_short = self._read_memory().spare_mb < 0
+        return self._was_memory_short

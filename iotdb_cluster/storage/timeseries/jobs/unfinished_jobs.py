@@ -1,0 +1,77 @@
+"""Remembers across a restart during which jobs a node has died.
+
+A process that is killed can write nothing. So a job is recorded before it begins, and its record is removed when it has
+ended. No point depends on this file: if it is lost or damaged, the count of deaths only begins again.
+"""
+
+import json
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from iotdb_cluster.errors import StorageFailure
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import GroupId
+
+log = structlog.get_logger()
+
+JOBS_MAX = 256
+"""A job whose inputs have been deleted is never repeated. Its record stays until so many newer ones displace it."""
+
+_FILE_MAX_BYTES = 16 * MIB
+_CRC_BYTES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedJob:
+    group: GroupId
+    inputs: frozenset[str]
+    """The paths of its files in the group's directory."""
+    deaths: int
+
+    def is_continued_by(self, group: GroupId, inputs: frozenset[str]) -> bool:
+        """True if another job has one of these inputs. After a restart, a merge often takes one more flush."""
+        return group == self.group and not inputs.isdisjoint(self.inputs)
+
+
+def load_unfinished_jobs(disk: Disk, path: str) -> list[UnfinishedJob]:
+    """Read the records. A file that is missing or damaged has none."""
+    try:
+        return _decoded(disk.read(path, 0, _FILE_MAX_BYTES)) if disk.exists(path) else []
+    except (StorageFailure, ValueError, TypeError, OverflowError) as damage:
+        log.warning("unfinished_jobs_not_read", path=path, reason=str(damage))
+        return []
+
+
+def save_unfinished_jobs(disk: Disk, path: str, jobs: Sequence[UnfinishedJob]) -> None:
+    """Replace the records. Without any, there is no file."""
+    try:
+        if jobs:
+            disk.write_durably(path, _encoded(jobs[-JOBS_MAX:]))
+        else:
+            disk.remove(path)
+    except StorageFailure as failure:
+        # If the disk is broken, the next write of the log stops the node.
+        log.warning("unfinished_jobs_not_saved", path=path, reason=str(failure))
+
+
+def _encoded(jobs: Sequence[UnfinishedJob]) -> bytes:
+    body = json.dumps([[job.group, sorted(job.inputs), job.deaths] for job in jobs]).encode()
+    return _crc_of(body) + body
+
+
+def _decoded(data: bytes) -> list[UnfinishedJob]:
+    body = data[_CRC_BYTES:]
+    if data[:_CRC_BYTES] != _crc_of(body):
+        raise ValueError("its checksum is wrong")
+    return [
+        UnfinishedJob(GroupId(int(group)), frozenset(map(str, inputs)), int(deaths))
+        for group, inputs, deaths in json.loads(body)
+    ]
+
+
+def _crc_of(body: bytes) -> bytes:
+    return zlib.crc32(body).to_bytes(_CRC_BYTES, "little")
