@@ -280,7 +280,7 @@ class StoreState:
         The caller must release the pin on its files afterwards. Until then, they stay on disk.
         """
         device_path, measurement = split_series(path)
-        self._join_blocks((device_path,), 1)
+        self._join_blocks((device_path,))
         with self.lock:
             device = self.schema.devices.get(device_path)
             if device is None or measurement not in device.template.measurements:
@@ -308,12 +308,12 @@ class StoreState:
             self.pins.add([view.files])
             return view
 
-    def database_views(self, devices: Collection[str], series: int) -> list[DatabaseView]:
+    def database_views(self, devices: Collection[str]) -> list[DatabaseView]:
         """The current state of some devices, one view for each database. Unknown devices are left out.
 
-        `series` is the number of series that will be read. The caller must release the pin on the files of each view.
+        The caller must release the pin on the files of each view.
         """
-        self._join_blocks(devices, series)
+        self._join_blocks(devices)
         found: dict[str, list[str]] = {}
         views: list[DatabaseView] = []
         with self.lock:
@@ -348,18 +348,26 @@ class StoreState:
                     found.extend(device.series_named(wanted, or_alias=by_alias))
         return found
 
-    def _join_blocks(self, devices: Iterable[str], series: int) -> None:
-        """Before so many series are read, join blocks if that saves time. Holds the lock only briefly."""
+    def _join_blocks(self, devices: Iterable[str]) -> None:
+        """Join the new blocks in the databases of some devices before they are read. Holds the lock only briefly."""
         for path in sorted({device.database for device in map(self.schema.devices.get, devices) if device}):
-            with self.lock:
-                database = self.databases.get(path)
-                if database is None or not (blocks := database.active.begin_join(series)):
-                    continue
-                table, deletions, clean = database.active, self.deletions.all(), self.next_deletion - 1
+            self._join_blocks_of(path)
+
+    def _join_blocks_of(self, path: str) -> None:
+        with self.lock:
+            database = self.databases.get(path)
+            if database is None or not (runs := database.active.begin_joins()):
+                return
+            table = database.active
+            deletions = self.deletions.all()
+            clean = self.next_deletion - 1
+        while runs:
+            # The blocks of one run are freed before the next one is copied.
+            blocks = runs.pop()
             rows = joined([without_deleted(block.rows, block.clean, deletions) for block in blocks])
             with self.lock:
-                if self.databases.get(path) is not database:
-                    continue  # It was dropped meanwhile, and its memory no longer counts.
+                if self.databases.get(path) is not database or table not in (database.active, database.frozen):
+                    return  # It was dropped or flushed meanwhile, and its memory no longer counts.
                 grown = table.finish_join(blocks, rows, clean)
                 if table is database.active:
                     self.active_bytes += grown

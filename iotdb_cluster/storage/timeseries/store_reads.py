@@ -116,12 +116,9 @@ class StoreReads:
             raise
         return self._pinned(reader, [view.files])
 
-    def open_devices(self, devices: Collection[str], series: int) -> list[DatabaseReader]:
-        """A reader for each database of some devices. Unknown devices are left out.
-
-        `series` is the number of series that will be read.
-        """
-        views = self._state.database_views(devices, series)
+    def open_devices(self, devices: Collection[str]) -> list[DatabaseReader]:
+        """A reader for each database of some devices. Unknown devices are left out."""
+        views = self._state.database_views(devices)
         return [self._pinned(DatabaseReader(view, self._access, self._summaries), [view.files]) for view in views]
 
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:

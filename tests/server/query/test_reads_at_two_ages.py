@@ -81,7 +81,7 @@ def first_page(store, scan):
 
 
 def ordered_times(store, first, last):
-    (reader,) = store.reads.open_devices(PUMPS[:1], 1)
+    (reader,) = store.reads.open_devices(PUMPS[:1])
     with closing(reader):
         pages = OrderedChunks(reader, first, last, lambda: None).pages([HEAT])
         return [time for _, page in pages for time in page.times.tolist()]

@@ -108,7 +108,7 @@ def test_last_rows_do_not_need_old_files(monkeypatch: pytest.MonkeyPatch) -> Non
     asked: list[tuple[str, ...]] = []
     parts_of = FileSource.parts_of
     monkeypatch.setattr(FileSource, "parts_of", lambda self, names: asked.append(names) or parts_of(self, names))
-    (reader,) = bench.store.reads.open_devices(devices, 2)
+    (reader,) = bench.store.reads.open_devices(devices)
     parts = reader.last_parts(0, 99)
     reader.close()
     assert [9, 7] == parts[:, LAST].tolist()

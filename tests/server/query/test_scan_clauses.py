@@ -188,9 +188,7 @@ def test_statistics_hide_no_value_that_a_plain_minimum_and_maximum_would_miss(hi
 
 def test_devices_without_rows_are_not_opened(history, monkeypatch):
     open_devices, opened = history.store.reads.open_devices, []
-    monkeypatch.setattr(
-        history.store.reads, "open_devices", lambda own, count: opened.extend(own) or open_devices(own, count)
-    )
+    monkeypatch.setattr(history.store.reads, "open_devices", lambda own: opened.extend(own) or open_devices(own))
     scan = replace(EVERYTHING, devices=[*[f"root.a.gone{number}" for number in range(300)], *MACHINES])
     check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
     assert ["root.a.gone0", *MACHINES] == opened

@@ -57,7 +57,7 @@ def test_a_reader_pins_the_state_that_it_reads_while_compaction_chooses(bench, m
         return make_view(*fields)
 
     monkeypatch.setattr(state, "DatabaseView", choose_meanwhile)
-    (reader,) = bench.store.reads.open_devices(["root.sg.d"], 1)
+    (reader,) = bench.store.reads.open_devices(["root.sg.d"])
     drop_the_row(bench)
     assert bench.disk.exists(path)
     reader.close()

@@ -72,7 +72,7 @@ def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(benc
     for first, rows in [*((100 * number, 40) for number in range(10)), (1_000, 2)]:
         times = range(first, first + rows)
         bench.write(block("root.sg", [("root.sg.d", time, {(names[time % 400], D): 0.5}) for time in times]))
-    (reader,) = bench.store.reads.open_devices(["root.sg.d"], len(names))
+    (reader,) = bench.store.reads.open_devices(["root.sg.d"])
     reader.close()
     assert 1 == len(bench.store._state.databases["root.sg"].active.blocks)
 

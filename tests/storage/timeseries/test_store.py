@@ -264,15 +264,26 @@ def test_a_series_made_again_in_memory_is_flushed_with_its_new_type(bench: Any) 
 
 def test_what_a_slow_reader_joined_does_not_undo_a_delete(bench: Any) -> None:
     bench.device("root.sg.d", s=I)
-    bench.write(*(tablet("root.sg.d", {"s": (I, [n, n + 1])}, [n, n + 1]) for n in (0, 2, 4)))
+    bench.write(*(tablet("root.sg.d", {"s": (I, [n, n + 1])}, [n, n + 1]) for n in (-2, 0, 2, 4)))
     table = bench.store._state.databases["root.sg"].active
-    while not (blocks := table.begin_join(1)):
-        assert [0, 1, 2, 3, 4, 5] == table.view("root.sg.d", "s", I, ()).points().times.tolist()
+    (blocks,) = table.begin_joins()
     rows = joined([block.rows for block in blocks])
     bench.write(DeletePlan(3, "root.sg.d.s"), tablet("root.sg.d", {"s": (I, [7, 8])}, [7, 8]))
     table.finish_join(blocks, rows, 0)
     assert 2 == len(table.blocks)
     assert [(4, 4), (5, 5), (7, 7), (8, 8)] == read_all(bench.store, "root.sg.d.s")
+
+
+def test_the_first_reader_joins_all_new_blocks_and_copies_a_bounded_size_at_a_time(bench, monkeypatch):
+    bench.device("root.sg.d", s=I)
+    bench.write(*(tablet("root.sg.d", {"s": (I, [n] * 100)}, list(range(100 * n, 100 * n + 100))) for n in range(30)))
+    table = bench.store._state.databases["root.sg"].active
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.memory.memtable.JOINED_BYTES", bench.store.memory_bytes // 3)
+
+    assert [(time, time // 100) for time in range(3_000)] == read_all(bench.store, "root.sg.d.s")
+
+    assert [1_000] * 3 == [len(block.rows) for block in table.blocks]
+    assert sum(block.size_bytes for block in table.blocks) == bench.store.memory_bytes
 
 
 def test_readers_do_not_join_blocks_into_one_of_mostly_empty_cells(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:

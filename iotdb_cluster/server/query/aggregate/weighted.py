@@ -255,7 +255,7 @@ class _Batch:
         local = {group: own for group, own in by_group.items() if self._sources.is_local(group)}
         is_read = np.zeros(len(devices), np.bool_)
         with ExitStack() as stack:
-            for reader in [stack.enter_context(closing(each)) for each in self._sources.open_devices(local, rows.size)]:
+            for reader in [stack.enter_context(closing(each)) for each in self._sources.open_devices(local)]:
                 own = np.array([positions[device] for device in reader.devices])
                 for key, _ in feeds:
                     reader.widened.check_current(key, reader.devices)

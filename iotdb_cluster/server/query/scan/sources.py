@@ -38,11 +38,9 @@ def batch_rows(limit: int | None) -> int:
     return BATCH_ROWS if limit is None else min(BATCH_ROWS, limit)
 
 
-def open_held_devices(
-    node: NodeParts, member: DataGroupMember, devices: Collection[str], count: int
-) -> list[DatabaseReader]:
-    """Open devices to read `count` series. Raises `SlotMoving` if the slot of one has left the member's group."""
-    readers = member.store.reads.open_devices(devices, count)
+def open_held_devices(node: NodeParts, member: DataGroupMember, devices: Collection[str]) -> list[DatabaseReader]:
+    """Open devices. Raises `SlotMoving` if the slot of one has left the member's group."""
+    readers = member.store.reads.open_devices(devices)
     try:
         slot_map = member.slots.states.slot_map
         for reader in readers:
@@ -157,15 +155,12 @@ class Sources:
         # The series was deleted after it was found. One of another type is a new series with the same name.
         return SeriesReader()
 
-    def open_devices(self, by_group: Mapping[GroupId, Collection[str]], count: int) -> list[DatabaseReader]:
-        """Open devices of local data groups, to read `count` series.
-
-        Devices whose series were deleted have no reader.
-        """
+    def open_devices(self, by_group: Mapping[GroupId, Collection[str]]) -> list[DatabaseReader]:
+        """Open devices of local data groups. Devices whose series were deleted have no reader."""
         found: list[DatabaseReader] = []
         try:
             for group, devices in by_group.items():
-                found += open_held_devices(self.node, self._member(group), devices, count)
+                found += open_held_devices(self.node, self._member(group), devices)
         except BaseException:
             for reader in found:
                 reader.close()
@@ -178,7 +173,7 @@ class Sources:
             return hour_length(StoreSettings(precision=self.context.precision))
         store = self._member(series.group).store
         device = split_series(series.path)[0]
-        readers = store.reads.open_devices([device], 1) if store.reads.has_summaries(device, first, last) else []
+        readers = store.reads.open_devices([device]) if store.reads.has_summaries(device, first, last) else []
         if not readers:
             return None
         with closing(readers[0]) as reader:

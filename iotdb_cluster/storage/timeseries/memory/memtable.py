@@ -1,7 +1,7 @@
 """Points in memory: blocks in the order of the log.
 
-A block is sorted by device, but not by time. A reader collects its points from all blocks. Once reading has cost more
-than joining the blocks would have, they are joined for all readers.
+A block is sorted by device, but not by time. A reader collects its points from all blocks. Each block has a fixed cost
+for it, so it first joins the new ones for all readers.
 """
 
 import struct
@@ -55,8 +55,14 @@ JOINED_CELLS_PER_POINT = 4
 _SEARCHED_ROWS = 256
 """A reader copies fewer rows of a block faster than it finds its times in them."""
 
-POINTS_PER_VISIT = 20
-"""Searching one block for one series takes as long as joining about this many points."""
+NEW_BLOCKS = 4
+"""A reader joins blocks once so many have arrived since the last join."""
+
+JOINED_BYTES = 8 << 20
+"""A join copies at most so much at a time. The fixed cost of such a block no longer matters."""
+
+_OLDER_FACTOR = 16
+"""A block is not copied again while it has more than so many times the rows of the newer ones."""
 
 
 class RowShape(NamedTuple):
@@ -233,8 +239,7 @@ class MemoryTable:
         self.empty_cells = 0
         self._row_devices: set[str] = set()
         self._row_bytes = 0
-        self._visits = 0
-        self._points_since_join = 0
+        self._new_blocks = 0
 
     def __bool__(self) -> bool:
         return bool(self.blocks or self.rows)
@@ -283,13 +288,14 @@ class MemoryTable:
         older.settle()
         blocks, older.blocks = older.blocks, []
         self.blocks = [*blocks, *self.blocks]
+        self._new_blocks = len(self.blocks)
         self.empty_cells += older.empty_cells
         return sum([block.size_bytes for block in blocks])
 
     def _append(self, rows: DeviceRows, clean: int) -> int:
         block = MemoryBlock(rows, clean)
         self.blocks.append(block)
-        self._points_since_join += block.points
+        self._new_blocks += 1
         self.empty_cells += len(rows) * len(rows.columns) - block.points
         return block.size_bytes
 
@@ -318,26 +324,40 @@ class MemoryTable:
 
     # -- joining -------------------------------------------------------------------------------------------------------
 
-    def begin_join(self, series: int) -> list[MemoryBlock]:
-        """Count a read of so many series. If a join saves time, return the blocks that the caller must join."""
-        self._visits += len(self.blocks) * series
-        paid = self._visits * POINTS_PER_VISIT
-        if len(self.blocks) < 2 or paid < self._points_since_join:
+    def begin_joins(self) -> list[list[MemoryBlock]]:
+        """Return the runs of neighbouring blocks that a reader must join, each into one block."""
+        if self._new_blocks < NEW_BLOCKS:
             return []
-        self._visits = self._points_since_join = 0
-        newest = self.blocks[-1]
-        total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
-        first = len(self.blocks) - 1
-        # An older block waits until the newer ones have half its size, or reads have cost more than joining it would.
-        while first and (len((older := self.blocks[first - 1]).rows) <= 2 * total or points + older.points <= paid):
-            total += len(older.rows)
+        end = len(self.blocks)
+        first_new = max(0, end - self._new_blocks)
+        self._new_blocks = 0
+        runs = []
+        while end > first_new:
+            begin = self._begin_of_run(end, first_new)
+            runs.append(self.blocks[begin:end])
+            end = begin
+        return [run for run in runs if len(run) > 1]
+
+    def _begin_of_run(self, end: int, first_new: int) -> int:
+        """Find the oldest block that can be joined with all those after it and before the position `end`."""
+        newest = self.blocks[end - 1]
+        rows = len(newest.rows)
+        points = newest.points
+        size_bytes = newest.size_bytes
+        keys = set(newest.rows.columns)
+        for position in reversed(range(end - 1)):
+            older = self.blocks[position]
+            size_bytes += older.size_bytes
+            waits = position < first_new and len(older.rows) > _OLDER_FACTOR * rows
+            if waits or size_bytes > JOINED_BYTES:
+                return position + 1
+            rows += len(older.rows)
             points += older.points
             keys.update(older.rows.columns)
-            is_cheap = points <= JOINED_CELLS and is_sparse(points, total, len(keys))
-            if not is_cheap and len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
-                break
-            first -= 1
-        return self.blocks[first:] if first < len(self.blocks) - 1 else []
+            is_cheap = points <= JOINED_CELLS and is_sparse(points, rows, len(keys))
+            if not is_cheap and len(keys) * rows > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
+                return position + 1
+        return 0
 
     def finish_join(self, before: Sequence[MemoryBlock], rows: DeviceRows, clean: int) -> int:
         """Replace blocks by their joined rows, if they are still here. Return by how many bytes the memory grew."""

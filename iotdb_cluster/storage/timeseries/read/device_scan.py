@@ -65,7 +65,7 @@ class DeviceScanner:
         """One state of the devices. None if the store has none of them."""
         devices = self.scan.devices
         with ExitStack() as stack:
-            readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices, len(devices))]
+            readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices)]
             if len(readers) > 1:
                 # The caller still knows a database that has been replaced by several. It must route the scan again.
                 raise SlotMoving(f"the devices of a scan lie in {readers[0].database} and {readers[1].database}")

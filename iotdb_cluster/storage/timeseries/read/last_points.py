@@ -28,8 +28,8 @@ from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existing_rows, visible_columns
 from iotdb_cluster.types.schema import DataType
 
-OpenDevices = Callable[[Collection[str], int], Sequence[DatabaseReader]]
-"""Opens readers for some devices, of which so many series will be read."""
+OpenDevices = Callable[[Collection[str]], Sequence[DatabaseReader]]
+"""Opens readers for some devices."""
 
 _LAST_VALUE = ("last",)
 
@@ -83,7 +83,7 @@ class LastPointSearch:
         wanted = wanted[np.argsort(series.device_of[wanted], kind="stable")]
         positions = {series.devices[at]: at for at in np.flatnonzero(np.bincount(series.device_of[wanted])).tolist()}
         with ExitStack() as stack:
-            readers = [stack.enter_context(closing(each)) for each in self.open_devices(positions, len(wanted))]
+            readers = [stack.enter_context(closing(each)) for each in self.open_devices(positions)]
             for reader in readers:
                 self._check_types(reader, wanted)
                 in_table = np.array([positions[device] for device in reader.devices])
