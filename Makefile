@@ -2,9 +2,10 @@
 #   make run [SCENE=name] [KEEP=1]   the main job: real data, a crash, addNode and removeNode, and every point compared;
 #                                    SCENE=grow-shrink: nodes join, leave and die; SCENE=disaster: backup and restore;
 #                                    SCENE=two-sites: a pipe over a link that fails
-#   make test                        what a newcomer runs: all tests but the slow ones
-#   make check [BASE=main]           before a commit: lint, test, and the slow tests that the changes since BASE affect
-#   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
+#   make test                        what a newcomer runs: the unit tests, and the three Thrift services with addNode and removeNode
+#   make test-integration            the other quick tests: whole nodes, apps, commands, the simulator, the manual
+#   make check [BASE=main]           before a commit: lint, both of these, and the slow tests that the changes since BASE affect
+#   make verify                      reads only: lint (format, rules, types, layers), test, test-integration and test-slow
 #   make coverage [TESTS=tests/apps/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
 #   make mutants FILE=iotdb_cluster/... [TESTS=tests/...]   which changes of one file no quick test notices
 #   make test-scenes                 all fixed scenes of the simulator: before a change of consensus, storage or membership
@@ -24,7 +25,7 @@
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root
 #   make test-platforms              emulated ARM and Atom processors, and the client under Wine; needs qemu-user, wine, micromamba
-#   make test-newest                 run and test on the newest Python, the latter with the newest libraries; needs micromamba
+#   make test-newest                 run and the quick tests on the newest Python, the latter with the newest libraries; needs micromamba
 #   make clean
 # .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
 
@@ -55,8 +56,8 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs stories random-sql \
-  test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
+.PHONY: help which-python analysts run test test-integration test-slow test-slow-cases test-slow-scenes test-seeds lint check verify fix sim sim-bugs \
+  stories random-sql test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
   test-platforms test-newest test-slow-links test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
@@ -157,8 +158,15 @@ deb: wheels
 run: $(VENV)/.has-demo
 	$(BIN)/iotdb-cluster demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
 
+UNITS := $(addprefix tests/,client cluster protocol server sql storage system types) $(wildcard tests/test_*.py)
+SERVICES := tests/nodes/peers tests/nodes/clients/test_any_client.py
+
 test: $(VENV)/.has-test
-	$(PYTEST) -m "$(QUICK)" $(PARALLEL)
+	$(PYTEST) -m "$(QUICK)" $(SERVICES) $(UNITS) $(PARALLEL)
+
+# This target names only what it leaves out, so a new directory of tests cannot be forgotten.
+test-integration: $(VENV)/.has-test
+	$(PYTEST) -m "$(QUICK)" $(addprefix --ignore=,$(SERVICES) $(UNITS)) $(PARALLEL)
 
 test-slow: test-slow-cases test-slow-scenes test-seeds
 
@@ -197,11 +205,11 @@ lint: $(VENV)/.has-test
 	$(BIN)/lint-imports
 
 # pytest exits with status 5 if the chosen directories have no slow test.
-check: lint test
+check: lint test test-integration
 	directories=$$($(BIN)/python -m tests.affected "$(BASE)") && if [ -n "$$directories" ]; then \
 	  $(PYTEST) -m "slow and not process and not long" $$directories $(PARALLEL) || [ $$? -eq 5 ]; fi
 
-verify: lint test test-slow
+verify: lint test test-integration test-slow
 
 fix: $(VENV)/.has-test
 	$(BIN)/ruff format .
@@ -232,7 +240,7 @@ test-newest:
 	  micromamba create -y -q -p "$$place/python" -c conda-forge python=$(NEWEST_PYTHON) && \
 	  export PYTHON="$$place/python/bin/python3" && \
 	  .ci/newcomer run && \
-	  PINS= .ci/newcomer test
+	  PINS= .ci/newcomer test test-integration
 
 YEARS := tests/years tests/process/test_full_disk.py tests/process/test_nearly_full_disks.py tests/process/test_returns_to_full_disks.py
 

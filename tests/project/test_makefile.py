@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 import venv
@@ -89,6 +90,7 @@ def test_an_environment_that_was_only_half_made_is_made_again(make, tmp_path):
     [
         ("run", ["demo"]),
         ("test", ["test"]),
+        ("test-integration", ["test"]),
         ("test-process", ["test"]),
         ("test-process LONG=1", ["test", "analysts"]),
         ("interop", ["test", "interop"]),
@@ -97,3 +99,16 @@ def test_an_environment_that_was_only_half_made_is_made_again(make, tmp_path):
 )
 def test_a_target_installs_the_extras_that_it_needs(make, command, extras):
     assert extras == re.findall(r"-e '\.\[(\w+)\]'", make("--dry-run", *command.split()).stdout)
+
+
+def pytest_commands(make, target):
+    return [shlex.split(line) for line in make("--dry-run", target).stdout.splitlines() if " -m pytest " in line]
+
+
+def test_the_integration_tests_are_all_quick_tests_that_make_test_leaves_out(make):
+    (units,) = pytest_commands(make, "test")
+    (others,) = pytest_commands(make, "test-integration")
+
+    assert [f"--ignore={word}" if word.startswith("tests/") else word for word in units] == others
+    assert [units, others] == pytest_commands(make, "check")[:2]
+    assert [units, others] == pytest_commands(make, "verify")[:2]

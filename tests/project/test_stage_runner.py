@@ -150,8 +150,8 @@ def test_the_real_stages_name_targets_of_the_makefile(script):
     assert named - targets == set()
 
 
-def test_ci_begins_with_the_two_commands_of_the_readme():
+def test_ci_begins_with_the_two_commands_of_the_readme_and_the_other_quick_tests():
     targets = re.findall(r"(?m)^make (\w+)", (PROJECT / "README.md").read_text())
     first_command = re.search(r"(?m)^(?:stage|beside) +\S+ +(.*)", (PROJECT / ".ci" / "run").read_text())[1]
 
-    assert first_command.split() == [".ci/newcomer", *targets]
+    assert first_command.split() == [".ci/newcomer", *targets, "test-integration"]

@@ -17,7 +17,7 @@ CASES = [f"{write} on {cluster}" for cluster in CLUSTERS for write in WRITES]
 
 @pytest.fixture(scope="module")
 def right_python():
-    """Its users are marked `slow`: with `--no-skips` another Python is a failure, and `make test` runs on any."""
+    """Its users are marked `slow`: with `--no-skips` another Python is a failure, and quick tests run on any."""
     if reason := pins.wrong_python():
         pytest.skip(reason)
 
