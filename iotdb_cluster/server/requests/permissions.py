@@ -20,6 +20,7 @@ from iotdb_cluster.server.requests.sessions import NotLoggedIn, Session
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
+from iotdb_cluster.sql.continuous import ContinuousQueryChange
 from iotdb_cluster.sql.names import current_path_text, name_text, path_text
 from iotdb_cluster.storage.columns.block_rows import chosen_rows, filled_cells
 from iotdb_cluster.storage.columns.blocks import ENDS
@@ -44,6 +45,17 @@ _NEEDED = {
     account_sql.GrantRole: "GRANT_USER_ROLE",
     account_sql.RevokeRole: "REVOKE_USER_ROLE",
 }
+_OPEN = sql.SetTimeZone | sql.SetConsistencyLevel | sql.NoEffect | sql.NotSupported
+"""Every user may run these statements, because they change nothing outside the session."""
+_CHECKED_ELSEWHERE = (
+    sql.StatementSequence  # `UpdateExecutor` checks each part.
+    | ContinuousQueryChange  # `ContinuousQueryChanges.carry_out`
+    | sql.DropPipe  # `change_pipe`
+    | sql.ClearPipeLosses  # `change_pipe`
+    | sql.DropJob  # `drop_job`
+    | sql.KillQueries  # `RunningQueries.kill`
+)
+"""The rights for these statements depend on what they find, such as the owner of a job. Their executors check them."""
 _REFUSED = "No permissions for this operation, please add privilege"
 """How Apache IoTDB begins such a refusal."""
 _MOST_SHOWN = 20
@@ -172,7 +184,10 @@ class Permissions:
             )
 
     def check(self, statement: sql.Statement) -> None:
-        """Raise `NotPermitted` if the user may not run this statement."""
+        """Raise `NotPermitted` if the user may not run this statement, which is not a query.
+
+        A statement without a rule is refused even to the main account, so the first test of a new one shows the gap.
+        """
         match statement:
             case sql.InsertRows(device, names):
                 self.check_row(device, names)
@@ -205,6 +220,10 @@ class Permissions:
                 self.require_all()
             case _ if isinstance(statement, account_sql.AccountChange):
                 self._check_account(statement)
+            case _ if isinstance(statement, _OPEN | _CHECKED_ELSEWHERE):
+                return
+            case _:
+                raise NotPermitted(f"no rule says who may run {type(statement).__name__}: report this as a bug")
 
     def _check_account(self, statement: account_sql.AccountChange) -> None:
         self._checked_accounts()
