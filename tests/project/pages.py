@@ -9,6 +9,7 @@ A page runs from top to bottom. Fenced blocks of `sh`, `python` and `sql` are ex
 - `eventually` after `sql` or `plant` repeats the example until it has the expected output.
 - A `text` block directly after an example is its expected output. For SQL, that is the whole last result, with two
   spaces between cells. Otherwise, each of its lines must occur in the output, in this order.
+  In such a line, `...` stands for any text.
 """
 
 import io
@@ -72,9 +73,10 @@ def missing_line(expected: list[str], output: str) -> str | None:
     """The first expected line that the output lacks, if they are looked for in their order."""
     rest = " ".join(output.split())
     for line in expected:
-        _, found, rest = rest.partition(" ".join(line.split()))
-        if not found:
-            return line
+        for part in filter(None, " ".join(line.split()).split("...")):
+            _, found, rest = rest.partition(part)
+            if not found:
+                return line
     return None
 
 
