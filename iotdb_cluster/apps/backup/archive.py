@@ -26,7 +26,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.paths import check_database
@@ -81,10 +81,17 @@ class BackupGeneration:
         for path, parts in self.databases.items():
             entries = [[part.node, part.content.encode().decode(), sorted(part.buckets)] for part in parts]
             databases[path] = entries[0][:2] if version == 1 else entries
-        found = {"state": base64.b64encode(encode_state(self.state)).decode(), "databases": databases}
+        found: dict[str, object] = {
+            "state": base64.b64encode(encode_state(self.state)).decode(),
+            "databases": databases,
+        }
         checksums = {path: list(map(_checksums_json, parts)) for path, parts in self.databases.items()}
-        # Only a cluster of format 9 has checksums.
-        body = json.dumps(found | {"checksums": checksums} if any(map(any, checksums.values())) else found)
+        recent = {path: list(map(_recent_deletions_text, parts)) for path, parts in self.databases.items()}
+        # Only the next backup uses these two, and only a cluster of format 9 has them.
+        for key, by_database in (("checksums", checksums), ("recent_deletions", recent)):
+            if any(map(any, by_database.values())):
+                found[key] = by_database
+        body = json.dumps(found)
         head = {"format": FORMAT, "version": version, "release": VERSION, "sha256": _digest(body.encode())}
         return f"{json.dumps(head)}\n{body}".encode()
 
@@ -108,6 +115,8 @@ class BackupGeneration:
             }
             for path, listed in found.get("checksums", {}).items():
                 databases[path] = [_with_checksums(*pair) for pair in zip(databases[path], listed, strict=True)]
+            for path, listed in found.get("recent_deletions", {}).items():
+                databases[path] = [_with_recent_deletions(*pair) for pair in zip(databases[path], listed, strict=True)]
             _check(state, databases)
             return cls(name, state, databases)
         except UnknownVersion as error:
@@ -127,6 +136,14 @@ def _checksums_json(part: Part) -> list[list[int]]:
 
 def _with_checksums(part: Part, listed: Iterable[Sequence[int]]) -> Part:
     return replace(part, checksums={index(first): Checksum(index(n), index(total)) for first, n, total in listed})
+
+
+def _recent_deletions_text(part: Part) -> str:
+    return Manifest(deletions=part.recent_deletions).encode().decode() if part.recent_deletions else ""
+
+
+def _with_recent_deletions(part: Part, text: str) -> Part:
+    return replace(part, recent_deletions=Manifest.decode(text.encode()).deletions) if text else part
 
 
 def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:

@@ -11,15 +11,14 @@ from iotdb_cluster.apps.backup.parts import OfferedPart, Part, warn_of_disputes
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
 from iotdb_cluster.apps.backup.rows import files_by_period
+from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums
 from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.sources import Source
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
-from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.jobs.check import without_files
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.usable import costs_rows
-from iotdb_cluster.types.periods import Checksum
 
 _READS_ALL = CheckPlan()
 
@@ -80,14 +79,13 @@ class _DatabaseCopy:
         self._progress = progress
         self._whole: set[str] = set()
         """The names of the files that this run has read or copied. An offer may end meanwhile, so they are noted."""
-        self._checksums: dict[tuple[Part, Period], Checksum | None] = {}
-        """The same for the saved periods that it has read. None if that has failed."""
+        self._checksums = SavedChecksums(archive, database, progress)
 
     def copy(self, offered: OfferedPart) -> None:
         sources = {file.digest: file for file in offered.content.files}
         unusable: set[str] = set()
         while True:
-            part = part_to_save(self._database, offered, self._earlier, unusable, self._read_checksums)
+            part = part_to_save(self._database, offered, self._earlier, unusable, self._checksums)
             self._discard_damaged(part)
             lacking = _lacking(self._archive, self._database, part.content.files)
             miswritten = [file for file in part.content.files if self._archive.files.known_damage([file])]
@@ -100,21 +98,6 @@ class _DatabaseCopy:
         for file in lacking:
             self._pull(offered, sources[file.digest], file)
         self.saved[offered] = part
-
-    def _read_checksums(self, part: Part, periods: Sequence[Period]) -> dict[Period, Checksum]:
-        unread = [period for period in periods if (part, period) not in self._checksums]
-        if unread:
-            self._progress.begin(f"comparing {self._database}", sum(period.size for period in unread))
-        widened = part.widened_series()
-        for period in unread:
-            try:
-                self._checksums[part, period] = self._archive.files.checksum_of(period, widened)
-            except (Corruption, CommandRefused):
-                self._checksums[part, period] = None
-                where = f"{self._archive.place.name}/{path_of(period.files[0])}"
-                self._progress.say(f"{where} or a file that overlaps it cannot be read, so its times are copied again")
-            self._progress.advance(period.size)
-        return {period: checksum for period in periods if (checksum := self._checksums[part, period]) is not None}
 
     def _discard_damaged(self, part: Part) -> None:
         place = self._archive.place

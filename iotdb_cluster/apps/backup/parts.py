@@ -20,6 +20,7 @@ from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.periods import periods_of
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.dates.datetimes import time_text
@@ -45,6 +46,8 @@ class Part:
     buckets: Buckets
     checksums: Mapping[int, Checksum] = field(default_factory=dict)
     """Those that the replica knew, by the first time of each period. They also cover rows of other buckets."""
+    recent_deletions: tuple[Deletion, ...] = ()
+    """Those of the replica's manifest. They hide no point here, but tell the next backup which deletions are new."""
 
     def periods(self) -> list[PeriodSummary]:
         return [period.summary(self.checksums.get(period.first)) for period in periods_of(self.content.files, ())]

@@ -4,47 +4,51 @@ Each replica flushes and merges at its own moments. So without this, a backup wo
 usual replica is off, or has written its history again as tiles.
 
 The plan is that of all copies (`cluster/transfer/copy_plan.py`): it keeps a period only if its checksum equals the
-replica's. A generation saves the checksums that its replica knew. It computes one only where tiles have replaced files.
+replica's. A generation saves the checksums that its replica knew. It reads its own files only where tiles have
+replaced them, or where a deletion or a widening has changed their points.
 """
 
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Container, Iterable
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.archive import archived
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part, content_of_buckets
+from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums, TypeChanges
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.transfer.copy_plan import Holding, plan_copy
 from iotdb_cluster.cluster.transfer.pull import is_damage
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_of
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.spans import Pair, pair_up
 
 _LARGER_MAX = 2
 """Files are not kept if they are so many times larger than the replica's. Most of their points are then deleted."""
 
-_UNREAD_MAX_BYTES = 256 * MIB
-"""A replica is not asked to read a larger period for its checksum, because that could outlast the request."""
-
-ReadChecksums = Callable[[Part, Sequence[Period]], dict[Period, Checksum]]
-"""Computes the checksums of saved periods, and leaves out those that cannot be read."""
-
 
 def part_to_save(
-    database: str, offered: OfferedPart, earlier: Iterable[Part], unusable: Container[str], read: ReadChecksums
+    database: str, offered: OfferedPart, earlier: Iterable[Part], unusable: Container[str], reader: SavedChecksums
 ) -> Part:
     """A part with the points of the offer, whose files have their names in the archive.
 
     `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be kept.
     """
-    before = next((part for part in earlier if _is_comparable(part, offered)), None)
-    checksums = {} if before is None else _checksums_worth_keeping(database, before, offered, read)
     as_offered = Part(offered.node, archived(offered.content), offered.buckets, offered.checksums)
-    if before is None or offered.history is None or not checksums:
+    if offered.history is None:
         return as_offered
-    holding = Holding(before.content.files, before.content.deletions, checksums.get, unusable)
+    as_offered = replace(as_offered, recent_deletions=deletions_of(database, offered.history.manifest.recent_deletions))
+    before = next((part for part in earlier if _is_comparable(part, offered)), None)
+    if before is None:
+        return as_offered
+    candidates = _CandidatePeriods(database, before, offered, reader)
+    if not candidates.periods:
+        return as_offered
+    saved = before.content
+    holding = Holding(
+        saved.files, saved.deletions, candidates.checksum_of, unusable, before.recent_deletions, is_copy=True
+    )
     try:
         planning = plan_copy(offered.history, {database: [holding]}, {database}, range_sources=offered.range_sources)
         plan = drive(planning, MonotonicClock())
@@ -54,42 +58,67 @@ def part_to_save(
         # No replica can compute the checksum of a miswritten file, but each can still serve its bytes.
         return as_offered
     content = archived(content_of_buckets(plan.manifest, database, offered.buckets))
+    # The last expiry of each TTL comes along with a new deletion, and makes the saved one redundant.
+    content = replace(content, deletions=DeletionList(content.deletions).all())
     known = {period.first: checksum for period, checksum in plan.periods[database] if checksum is not None}
-    part = Part(offered.node, content, offered.buckets, known)
+    part = replace(as_offered, content=content, checksums=known)
     # The next backup asks the replica that has most of these files, because equal files need no checksums.
     return part if 2 * _offered_bytes(part, offered) >= content.size_bytes else replace(part, node=before.node)
 
 
 def _is_comparable(part: Part, offered: Part) -> bool:
-    """The deletions of a part are restricted to its buckets, and its schema says how its files are read."""
-    return (
-        part.buckets == offered.buckets
-        and [each.generation for each in part.content.databases]
-        == [each.generation for each in offered.content.databases]
-        and part.widened_series().of_device == offered.widened_series().of_device
-    )
+    """True for the same buckets of the same database. The deletions of a part are restricted to its buckets."""
+    generations = [each.generation for each in part.content.databases]
+    return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
 
 
-def _checksums_worth_keeping(database: str, before: Part, offered: Part, read: ReadChecksums) -> dict[Period, Checksum]:
-    """The checksums of the periods that have files which the offer lacks.
+class _CandidatePeriods:
+    """The saved periods that are worth keeping in place of the offer's files, if they have the same points."""
 
-    A period is its own key, so with any further deletion its checksum is unknown.
-    """
-    digests = {file.digest for file in offered.content.files}
-    periods = list(periods_of(before.content.files, deletions_of(database, before.content.deletions)))
-    checksums: dict[Period, Checksum] = {}
-    tile_starts = {file.min_time for file in offered.content.files if file.is_tile}
-    unread: list[Period] = []
-    for pair in pair_up(periods, offered.periods()):
-        is_offered = all(file.digest in digests for period in pair.own for file in period.files)
-        is_wasteful = sum(each.size for each in pair.own) > _LARGER_MAX * sum(each.size for each in pair.other)
-        is_slow = any(each.checksum is None and each.size > _UNREAD_MAX_BYTES for each in pair.other)
-        if is_offered or is_wasteful or is_slow:
-            continue
-        checksums |= {each: before.checksums[each.first] for each in pair.own if each.first in before.checksums}
-        if _may_have_become_tiles(pair, tile_starts):
-            unread += [each for each in pair.own if each.first not in before.checksums]
-    return checksums | read(before, unread)
+    def __init__(self, database: str, before: Part, offered: Part, reader: SavedChecksums) -> None:
+        self.periods: dict[int, Period] = {}
+        """By their first time."""
+        self._worth_reading: set[int] = set()
+        self._known = before.checksums
+        self._types = TypeChanges(before.widened_series(), offered.widened_series())
+        self._reader = reader
+        self._choose(database, before, offered)
+        reader.expect(sum(self.periods[first].size for first in self._worth_reading))
+
+    def _choose(self, database: str, before: Part, offered: Part) -> None:
+        digests = {file.digest for file in offered.content.files}
+        tile_starts = {file.min_time for file in offered.content.files if file.is_tile}
+        advancing = _expiry_ends(offered) - _expiry_ends(before)
+        periods = list(periods_of(before.content.files, deletions_of(database, before.content.deletions)))
+        for pair in pair_up(periods, offered.periods()):
+            own_bytes = sum(period.size for period in pair.own)
+            common_bytes = sum(file.size for period in pair.own for file in period.files if file.digest in digests)
+            is_wasteful = own_bytes > _LARGER_MAX * sum(each.size for each in pair.other)
+            # Both sides would read such a range again every night. Its files are copied only once.
+            is_expiring = any(pair.first <= end < pair.last for end in advancing)
+            if common_bytes == own_bytes or is_wasteful or is_expiring:
+                continue
+            if all(period.first in self._known for period in pair.own) or _may_have_become_tiles(pair, tile_starts):
+                self.periods |= {period.first: period for period in pair.own}
+                # If the offer has most of these files, copying its others costs less than reading all.
+                if 2 * common_bytes < own_bytes:
+                    self._worth_reading.update(period.first for period in pair.own)
+
+    def checksum_of(self, wanted: Period) -> Checksum | None:
+        """Implements `Holding.checksum_of`, in the types of the offer. The plan may have added deletions."""
+        saved = self.periods.get(wanted.first)
+        if saved is None:
+            return None
+        known = self._known.get(saved.first)
+        has_same_deletions = wanted == saved or wanted.key(b"") == saved.key(b"")
+        if known is not None and has_same_deletions and not self._types.selection.series:
+            return known
+        return self._reader.computed(saved, known, wanted, self._types) if saved.first in self._worth_reading else None
+
+
+def _expiry_ends(part: Part) -> set[int]:
+    """The times up to which TTLs have deleted points."""
+    return {end for each in part.content.databases for end in (each.expired, *each.device_expiry.times.values())}
 
 
 def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Container[int]) -> bool:

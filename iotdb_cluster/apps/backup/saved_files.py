@@ -9,13 +9,9 @@ from contextlib import contextmanager
 from iotdb_cluster.apps.backup.decoded_size import USUAL_BYTES, decoded_bytes
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.errors import CommandRefused, Corruption, RequestError
-from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.history.periods import Period
-from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
-from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.merging import Key
-from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     DECODING_ERRORS,
     Miswritten,
@@ -24,9 +20,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
     costs_rows,
     invalid_content_text,
 )
-from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.precision import LEAST_TIME
 
 FILES = "files"
@@ -67,19 +61,23 @@ class SavedFiles:
         """The damage of those of the files that were tested."""
         return [damage for file in files if (damage := self._results.get(path_of(file))) is not None]
 
-    def check_copy(self, file: DataFile) -> None:
-        """Test a file on the place's disk whose bytes were just compared with their checksums."""
+    def check_copy(self, file: DataFile, *, tests_rows: bool = True) -> None:
+        """Test a file on the place's disk whose bytes were just compared with their checksums.
+
+        Without `tests_rows`, it only measures the rows and tests the footer. The file does not count as tested then.
+        """
         path = path_of(file)
         disk = self._place.disk
         limit_bytes = self._decoded_max_mb * MIB
         try:
             with self._decoding([file]):
                 self._decoded_bytes[path] = decoded_bytes(disk.root / path, limit_bytes)
-                check = check_content if self._decoded_bytes[path] <= limit_bytes else check_footer
+                check = check_content if tests_rows and self._decoded_bytes[path] <= limit_bytes else check_footer
                 check(disk, FILES, file)
         except Miswritten as damage:
             self._results[path] = damage
-        else:
+            return
+        if tests_rows:
             self._results[path] = None
 
     def check_size(self, files: Sequence[DataFile]) -> None:
@@ -106,21 +104,15 @@ class SavedFiles:
             return ("", LEAST_TIME), None
         return (file.series.first_device, file.min_time), (file.series.last_device, file.max_time)
 
-    def checksum_of(self, period: Period, widened: WidenedSeries) -> Checksum:
-        """Read the visible points of a saved period. Raises `Corruption`, and `CommandRefused` for its memory."""
-        disk = self._place.disk
-        visible = VisibleFiles(StoreDirectory(disk, FILES, StoreSettings()), period.deletions, widened, lambda: None)
-        with self.reading(period.files):
-            return visible.checksum([(file, load_index(disk, FILES, file)) for file in period.files])
-
     @contextmanager
-    def reading(self, files: Sequence[DataFile]) -> Iterator[None]:
+    def reading(self, files: Sequence[DataFile], *, tests_rows: bool = True) -> Iterator[None]:
         """Have overlapping files on the place's disk while the body decodes them. Raises `Corruption`.
 
         The body may try a miswritten file, because a merge of some series or times needs only a part of it.
+        `tests_rows` is as in `check_copy`.
         """
         for file in files:
-            self._fetch(file)
+            self._fetch(file, tests_rows=tests_rows)
         for damage in self.known_damage([file for file in files if path_of(file) not in self._decoded_bytes]):
             raise damage
         self.check_size(files)
@@ -132,7 +124,7 @@ class SavedFiles:
         for file in files:
             self._place.release(path_of(file))
 
-    def _fetch(self, file: DataFile) -> None:
+    def _fetch(self, file: DataFile, *, tests_rows: bool = True) -> None:
         """Bring a file to the place's disk, and test it. Raises `Corruption` only if it differs from its checksums."""
         path = path_of(file)
         self._place.fetch(path)
@@ -141,7 +133,7 @@ class SavedFiles:
         except Corruption as damage:
             raise Corruption(self._where(file), damage.offset, damage.what, _AFTER_DECAY) from damage
         if path not in self._results:
-            self.check_copy(file)
+            self.check_copy(file, tests_rows=tests_rows)
 
     @contextmanager
     def _decoding(self, files: Sequence[DataFile]) -> Iterator[None]:

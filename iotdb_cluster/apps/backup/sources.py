@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from time import sleep
 from typing import Any, Protocol, TypeVar
@@ -19,9 +19,9 @@ from iotdb_cluster.cluster.transfer.copy_plan import CopyPlan, plan_copy
 from iotdb_cluster.cluster.transfer.pull import is_damage
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, RangeUnavailable
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode, Unreachable
+from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, SlotMoving, StatusCode, Unreachable
 from iotdb_cluster.pending import drive
-from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest
+from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest, decode_message
 from iotdb_cluster.protocol.payloads.records import encode_record
 from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.storage.slots.moves import GroupSlots
@@ -39,6 +39,8 @@ READ_TIMEOUT_MS = 10_000
 """After that time without progress, another replica is asked."""
 WITHDRAW_TIMEOUT_MS = 2_000
 """A finished command waits only so long for a node that has made an offer."""
+CHECKSUM_RETRIES = 10
+"""How often a request for checksums is repeated while its node is still reading."""
 ATTEMPTS = 8
 """How often a part is offered again, because a node failed or its slot moved."""
 REPAIR_WAIT_S = 15
@@ -248,8 +250,16 @@ class RunningCluster:
         return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:
-        page: bytes = self._calls.call("backupPeriods", node.identifier, request)
-        return page
+        """Ask an offer for periods. Wait for the checksum of a large one, as long as its node responds."""
+        asked = decode_message(PeriodsRequest, request)
+        call: Callable[..., bytes] = partial(self._calls.call, "backupPeriods", node.identifier)
+        for _ in range(CHECKSUM_RETRIES if asked.detail is Detail.ALL_CHECKSUMS else 0):
+            try:
+                return call(request)
+            except OutcomeUnknown:
+                # The node goes on reading, and the repeated request gets its result. This call fails if it is gone.
+                call(encode_record(replace(asked, detail=Detail.KNOWN_CHECKSUMS)), timeout_ms=READ_TIMEOUT_MS)
+        return call(request)
 
     def _read(self, offer: _Offer, plan: CopyPlan, file: DataFile, offset: int) -> bytes:
         self._in_use = offer

@@ -271,20 +271,25 @@ class _DatabasePlanner:
         source = self.offer.manifest
         pending = self._unnumbered(holding.deletions)
         seen = pending | self._unnumbered(holding.recent_deletions)
-        unseen = dict.fromkeys(each for each in self._unnumbered(source.recent_deletions) if each not in seen)
+        recent = self._unnumbered(source.recent_deletions)
+        unseen = dict.fromkeys(each for each in recent if each not in seen)
         lacking = dict.fromkeys(each for each in self._unnumbered(source.deletions) if each not in pending) | unseen
         numbers = [*(file.clean for file in holding.files), *(each.number for each in holding.deletions)]
         first_number = max(numbers, default=0) + 1
         numbered = {each: replace(each, number=number) for number, each in enumerate(lacking, first_number)}
         all_lacking = list(numbered.values())
-        if holding.is_copy:
-            # A copy may have the same deletions already, restricted to other times.
-            return [[], all_lacking]
+        # A copy may have the same deletions already, restricted to other times. So it first tries without any.
         if not holding.recent_deletions:
-            return [all_lacking, []]
+            return [[], all_lacking] if holding.is_copy else [all_lacking, []]
         # The source may still have a deletion that this replica has compacted away, or that a copy has restricted.
         # It would hide the points that were written after it. So it counts only in case it has run a second time.
-        return [[numbered[each] for each in lacking if each in unseen], all_lacking, []]
+        new = [numbered[each] for each in lacking if each in unseen]
+        if not holding.is_copy:
+            return [new, all_lacking, []]
+        # A copy never compacts, so it may still have the first run. The second one is the newest that looks familiar.
+        familiar = [each for each in recent if each in seen]
+        repeated = [replace(each, number=first_number + len(lacking)) for each in familiar[-1:]]
+        return [[], new, new + repeated, all_lacking]
 
     def _unnumbered(self, deletions: Sequence[Deletion]) -> dict[Deletion, None]:
         return dict.fromkeys(replace(each, number=0) for each in deletions_of(self.database, deletions))

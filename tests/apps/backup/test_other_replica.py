@@ -107,13 +107,18 @@ def test_a_backup_from_another_replica_copies_only_the_new_points(plant):
     "change",
     [
         "INSERT INTO root.a.d(time, v) VALUES (5, 0.5)",
-        "DELETE FROM root.a.d.v WHERE time = 5",
         "INSERT INTO root.a.other(time, v) VALUES (5, 0.5)",
     ],
 )
 def test_a_changed_period_is_copied(plant, change):
     plant.server.sql(change)
     assert (0, 1) in plant.back_up(plant.second)
+    plant.check_restore()
+
+
+def test_a_new_deletion_is_applied_to_the_saved_files(plant):
+    plant.server.sql("DELETE FROM root.a.d.v WHERE time = 5")
+    assert [] == plant.back_up(plant.second)
     plant.check_restore()
 
 
@@ -171,7 +176,11 @@ def test_files_that_are_much_larger_than_those_of_the_replica_are_not_kept(plant
 def test_a_generation_without_checksums_gains_them_from_its_own_replica(plant, monkeypatch):
     with monkeypatch.context() as patch:
         part_to_save = backups.part_to_save
-        patch.setattr(backups, "part_to_save", lambda *arguments: replace(part_to_save(*arguments), checksums={}))
+        patch.setattr(
+            backups,
+            "part_to_save",
+            lambda *arguments: replace(part_to_save(*arguments), checksums={}, recent_deletions=()),
+        )
         plant.back_up(plant.first)
     assert ["state", "databases"] == list(
         json.loads(max(plant.dest.glob("generations/*")).read_text().split("\n", 1)[1])

@@ -5,10 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.apps.backup import backups, publishing, reuse, saved_files
+from iotdb_cluster.apps.backup import backups, publishing, reuse, saved_files, sources
 from iotdb_cluster.apps.backup.archive import open_archive
+from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.pending import drive
+from iotdb_cluster.protocol.payloads.periods import Detail, PeriodsRequest, decode_message
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -91,7 +94,7 @@ def test_a_backup_without_checksums_reads_its_own_files_once(server, dest, monke
     back_up_without_checksums(server, dest, monkeypatch)
     order(server)
     assert 0 == saved_tiles(server, dest)
-    monkeypatch.delattr(saved_files.SavedFiles, "checksum_of")
+    monkeypatch.delattr(SavedChecksums, "computed")
     assert 0 == saved_tiles(server, dest)
     check_restore(server, dest)
 
@@ -111,12 +114,22 @@ def test_a_backup_without_checksums_keeps_no_file_that_differs(server, dest, mon
     check_restore(server, dest)
 
 
-def test_a_backup_does_not_wait_for_the_checksum_of_a_large_period(server, dest, monkeypatch):
+def test_a_backup_waits_for_a_checksum_that_outlasts_its_requests(server, dest, monkeypatch):
     server.run("backup", dest)
     order(server)
-    monkeypatch.setattr(reuse, "_UNREAD_MAX_BYTES", 0)
     monkeypatch.setattr(PeriodChecksums, "known", lambda checksums, period: None)
-    assert len(PUMPS) == saved_tiles(server, dest)
+    timeouts = [OutcomeUnknown("no response in time")] * sources.ATTEMPTS
+    call = sources.ClusterCalls.call
+
+    def slow(calls, method, *arguments, **options):
+        detail = method == "backupPeriods" and decode_message(PeriodsRequest, arguments[1]).detail
+        if detail is Detail.ALL_CHECKSUMS and timeouts:
+            raise timeouts.pop()
+        return call(calls, method, *arguments, **options)
+
+    monkeypatch.setattr(sources.ClusterCalls, "call", slow)
+    assert 0 == saved_tiles(server, dest)
+    assert [] == timeouts
 
 
 @pytest.mark.parametrize("command", ["backup", "publish"])

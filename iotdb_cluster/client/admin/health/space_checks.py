@@ -83,8 +83,8 @@ def _waiting(space: WaitingSpace) -> str:
             return f"{points} stay, because they are only a small part of their files."
         case Wait.READERS:
             return (
-                f"{points} wait for the queries, backups or copies that still read their files. A backup keeps them "
-                "for snapshot_timeout_ms after its end, by default ten minutes."
+                f"{points} wait for the queries, backups or copies that still read their files. A backup that was "
+                "killed keeps them for snapshot_timeout_ms, by default ten minutes."
             )
         case Wait.DAMAGE:
             return f"{points} wait for the repair of a damaged file, or for a compaction that has failed."
