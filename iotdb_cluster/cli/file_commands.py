@@ -13,7 +13,7 @@ import typer
 from iotdb_cluster.apps.import_export.exporter.exporter import PARTS_SUFFIX, export_query, select_of
 from iotdb_cluster.apps.import_export.guard import guarded
 from iotdb_cluster.apps.import_export.importer.cells.times import parse_time
-from iotdb_cluster.apps.import_export.importer.layout import PLAIN, TOOL
+from iotdb_cluster.apps.import_export.importer.layout import FORMS, PLAIN
 from iotdb_cluster.cli.options import (
     DialectOption,
     NodeOption,
@@ -36,12 +36,16 @@ from iotdb_cluster.types.precision import Precision
 def export(
     source: Annotated[str, typer.Argument(help="A SELECT statement, or the path of a series, prefix or pattern.")],
     file: Annotated[Path, typer.Argument(help="Where to; its ending says the format.")],
-    shape: Annotated[str | None, typer.Option("--format", metavar="csv|json|parquet", help="Another format.")] = None,
+    shape: Annotated[
+        str | None, typer.Option("--format", metavar="csv|json|parquet|lp", help="Another format.")
+    ] = None,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
     resume: Annotated[bool, typer.Option("--resume", help="Continue an export that was interrupted.")] = False,
-    form: Annotated[str, typer.Option(metavar="plain|tool", help="tool: the CSV of IoTDB 0.10's tool.")] = PLAIN,
+    form: Annotated[
+        str, typer.Option(metavar="plain|iotdb|tool", help="The CSV for the tool of IoTDB 2 (iotdb) or 0.10 (tool).")
+    ] = PLAIN,
     typed_header: Annotated[bool, typer.Option("--typed-header", help="Write headings as name(TYPE).")] = False,
     guard: Annotated[bool, typer.Option(help="Write =1+1 as '=1+1 in CSV, so that spreadsheets keep it.")] = True,
     time_zone: ZoneOption = None,
@@ -49,7 +53,7 @@ def export(
     todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
     no_replace: Annotated[bool, typer.Option("--no-replace", help="Fail if the file exists.")] = False,
 ) -> None:
-    """Write series into a CSV, JSON or Parquet file.
+    """Write series into a file of CSV, JSON, Parquet or line protocol.
 
     The file appears when it is complete. If a large export ends early, its rows so far stay beside the file, and
     --resume continues from there.
@@ -57,9 +61,10 @@ def export(
     An existing file is replaced. If the export has no values, that file is kept under a new name. Pass --no-replace if
     you delete the points afterwards, or let them expire.
     """
-    if form not in (PLAIN, TOOL):
-        raise CommandRefused(f"--form {form}: one of {PLAIN}, {TOOL} is needed")
+    if form not in FORMS:
+        raise CommandRefused(f"--form {form}: one of {', '.join(FORMS)} is needed")
     zone = zone_named(time_zone)
+    notes: list[str] = []
     with (
         resumable("export", Path(f"{file}{PARTS_SUFFIX}")),
         logged_in(
@@ -82,11 +87,14 @@ def export(
             shape,
             lambda so_far: bar.update(so_far, None, f"{so_far:,} rows"),
             resume=resume,
-            tool=form == TOOL,
+            form=form,
             typed_header=typed_header,
             guard=guard,
             may_replace=not no_replace,
+            on_note=notes.append,
         )
+    for note in notes:
+        print(note, file=sys.stderr)
     if session.warning:
         print(session.warning, file=sys.stderr)
     if kept is not None:

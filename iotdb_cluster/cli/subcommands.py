@@ -51,7 +51,9 @@ _GROUPS = {
             Kind.CLIENT, "import_command:import_", "Import CSV, Excel, JSON, Parquet or line protocol files."
         ),
         "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
-        "export": Subcommand(Kind.CLIENT, "file_commands:export", "Write series into a CSV, JSON or Parquet file."),
+        "export": Subcommand(
+            Kind.CLIENT, "file_commands:export", "Write series into a file of CSV, JSON, Parquet or line protocol."
+        ),
         "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
     },
     "Set up": {

@@ -1,6 +1,6 @@
 """The files of a published copy: one schema for a database, and one Parquet file for each day in UTC."""
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Sequence
 from datetime import date, timedelta
 from itertools import chain, count, pairwise
 from pathlib import Path
@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from iotdb_cluster.apps.backup.day_columns import RESERVED_NAMES, column_names, free_name, shared_columns
+from iotdb_cluster.apps.backup.day_footers import DayFooters
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.storage.columns.arrow_arrays import (
@@ -30,6 +31,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.series_footer import MEASUREMENT, TAG, SeriesFooter
 from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import former_types, wider_types
 
@@ -41,8 +43,6 @@ CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
 
 _FIXED = ("device", "time")
-_MEASUREMENT, _TAG = b"measurement", b"tag"
-"""Keys in the metadata of a column. Its name may have a suffix, which changes with the other columns."""
 _DATA_TYPES = {kind: data_type for data_type, kind in ARROW.items()} | {pa.binary(): DataType.TEXT}
 
 
@@ -69,7 +69,7 @@ class DayFormat:
 
     def __init__(
         self,
-        series: Iterable[TimeseriesSchema],
+        series: Sequence[TimeseriesSchema],
         tags: DeviceTags,
         precision: Precision,
         earlier: Any = None,
@@ -79,6 +79,7 @@ class DayFormat:
     ) -> None:
         self.precision = precision
         self.tags = tags
+        self.footers = DayFooters(series, tags.tag_keys)
         self._wide_keys: set[ColumnKey] = set()
         self._types: dict[ColumnKey, Any] = {}
         apart = {(name, DataType.INT64) for name in exact}
@@ -111,12 +112,12 @@ class DayFormat:
     def _schema(self, names: list[str]) -> Any:
         fields = [pa.field("device", pa.string()), pa.field("time", time_type(self.precision))]
         for name, (node, data_type) in zip(names, self._columns, strict=True):
-            fields.append(pa.field(name, self._types[node, data_type], metadata={_MEASUREMENT: node}))
+            fields.append(pa.field(name, self._types[node, data_type], metadata={MEASUREMENT: node}))
         # A tag never changes the name of a measurement's column.
         taken = {*RESERVED_NAMES, *map(str.lower, names)}
         for key in self._tag_keys:
             name = free_name(f"{key}_TAG" if key.lower() in taken else key, taken)
-            fields.append(pa.field(name, pa.string(), metadata={_TAG: key}))
+            fields.append(pa.field(name, pa.string(), metadata={TAG: key}))
         return pa.schema(fields)
 
     def days_of(self, file: DataFile) -> Span:
@@ -167,10 +168,18 @@ class DayFormat:
         if day in OUTSIDE_CALENDAR:
             # Readers fail on timestamps that they cannot convert.
             schema = schema.set(_FIXED.index("time"), pa.field("time", pa.int64()))
+        footer = SeriesFooter()
+        columns = {
+            name: (node, LogicalType.BLOB if self._types[node, data_type] == pa.binary() else data_type)
+            for (node, data_type), name in self._measurements_in(self.schema).items()
+        }
         with pq.ParquetWriter(file, schema, compression="zstd") as writer:
             for table in in_pieces(tables, size):
                 writer.write_table((table if schema is self.schema else table.cast(schema)).combine_chunks(), size)
                 rows += len(table)
+                footer.add(self.footers.footer_of(table, columns))
+            if metadata := footer.metadata():
+                writer.add_key_value_metadata(metadata)
         return rows
 
     # -- reading -------------------------------------------------------------------------------------------------------
@@ -214,9 +223,9 @@ class DayFormat:
         found: dict[ColumnKey, str] = {}
         for field in list(schema)[len(_FIXED) :]:
             metadata, data_type = field.metadata or {}, _DATA_TYPES[field.type]
-            if _MEASUREMENT in metadata:
-                found[metadata[_MEASUREMENT].decode(), data_type] = field.name
-            elif _TAG not in metadata:
+            if MEASUREMENT in metadata:
+                found[metadata[MEASUREMENT].decode(), data_type] = field.name
+            elif TAG not in metadata:
                 # Files from before 0.4.0 have no metadata. Their suffix is one only if such a series exists.
                 whole, short = node_of(field.name), node_of(field.name.rpartition(f"_{data_type.name}")[0])
                 is_short = (whole, data_type) not in self._types and (short, data_type) in self._types
@@ -226,7 +235,7 @@ class DayFormat:
 
 def _tags_in(schema: Any) -> dict[str, str]:
     """The name of each tag's column in a published file."""
-    return {field.metadata[_TAG].decode(): field.name for field in schema if _TAG in (field.metadata or {})}
+    return {field.metadata[TAG].decode(): field.name for field in schema if TAG in (field.metadata or {})}
 
 
 def _array(column: Column, data_type: DataType, kind: Any) -> Any:

@@ -12,7 +12,7 @@ class DeviceTags:
     """A row has all measurements of a device. So it has the tags of the path, and those that all series share."""
 
     def __init__(self, runs: Iterable[SeriesRun], tag_keys: TagKeys) -> None:
-        self._tag_keys = tag_keys
+        self.tag_keys = tag_keys
         shared: dict[str, frozenset[tuple[str, str]]] = {}
         for run in runs:
             of_run = frozenset.intersection(*(frozenset(each.props) for each in run.measurements))
@@ -27,7 +27,7 @@ class DeviceTags:
         self.keys = {key for device in shared for key in self.of(device)}
 
     def of(self, device: str) -> Mapping[str, str]:
-        keys, nodes = self._tag_keys.keys_of(device), nodes_of(device)
+        keys, nodes = self.tag_keys.keys_of(device), nodes_of(device)
         of_path = dict(zip(keys, map(name_of, nodes[len(nodes) - len(keys) :]), strict=True))
         return of_path | self.of_series.get(device, self._remembered.get(device, {}))
 

@@ -20,6 +20,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
 from iotdb_cluster.types.ttl_rules import expired_for
 
 
@@ -75,6 +76,7 @@ def with_expired_rows(
 
 def _expired_rows(place: Place, path: str, expired: Mapping[str, int], form: DayFormat) -> Iterator[DeviceRows]:
     with _opened(place, path) as file:
+        form.footers.remember(SeriesFooter.of(file.metadata))
         for batch in file.iter_batches(form.rows_in_memory):
             rows = form.rows_of(pa.Table.from_batches([batch]))
             until = np.array([expired_for(device, expired) for device in rows.devices]).repeat(rows.counts)
@@ -88,7 +90,7 @@ def _opened(place: Place, path: str) -> Iterator[Any]:
     try:
         with pq.ParquetFile(place.disk.root / path) as file:
             yield file
-    except (pa.ArrowException, OSError, KeyError) as error:
+    except (pa.ArrowException, OSError, KeyError, DamagedFooter) as error:
         raise CommandRefused(
             f"{place.name}/{path} may have expired points, but cannot be read ({error}). Replace it by a good copy, "
             "or delete it to give them up"

@@ -547,7 +547,7 @@ def test_an_export_into_a_directory_that_is_not_there_or_of_no_known_form_is_ref
     run: Callable[..., Result], tmp_path: Path
 ) -> None:
     assert "there is no directory" in str(run("export", "root.out.d", tmp_path / "none" / "x.csv").exception)
-    assert "pass --format csv, json or parquet" in str(run("export", "root.out.d", tmp_path / "x.txt").exception)
+    assert "pass --format csv, json, parquet or lp" in str(run("export", "root.out.d", tmp_path / "x.txt").exception)
     assert "pass --format csv" in str(run("export", "root.out.d", tmp_path / "x.json", "--form", "tool").exception)
     assert "one of plain, tool" in str(run("export", "root.out.d", tmp_path / "x.csv", "--form", "other").exception)
 

@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -13,18 +14,33 @@ import pyarrow as pa
 import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.binary_columns import joined, with_binary
-from iotdb_cluster.apps.import_export.exporter.formats import CSV, PARQUET, WRITERS, is_part, with_types
+from iotdb_cluster.apps.import_export.exporter.formats import (
+    CSV,
+    FORMATS,
+    JSON,
+    LINES,
+    PARQUET,
+    WRITERS,
+    Writer,
+    is_part,
+    with_types,
+    write_parquet,
+)
+from iotdb_cluster.apps.import_export.exporter.iotdb_csv import write_iotdb_csv
+from iotdb_cluster.apps.import_export.exporter.lines import LineExport
 from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
 from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
+from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
-from iotdb_cluster.types.paths import split_series, stored_path
+from iotdb_cluster.types.paths import ROOT, split_series, stored_path
 from iotdb_cluster.types.precision import Precision
 
 PARTS_SUFFIX = ".export"
@@ -101,26 +117,26 @@ def export_query(
     on_progress: Callable[[int], None],
     *,
     resume: bool = False,
-    tool: bool = False,
+    form: str = PLAIN,
     typed_header: bool = False,
     guard: bool = True,
     may_replace: bool = True,
+    on_note: Callable[[str], None] = lambda note: None,
 ) -> Exported:
     """Write a query, or the series of a path or pattern, into a new file.
 
     The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
-    are there. `guard` keeps spreadsheets from computing strings of a CSV file.
+    are there. `guard` keeps spreadsheets from computing strings of a CSV file. `form` is its dialect.
     """
     kind = shape or target.suffix.removeprefix(".").lower()
-    if kind not in WRITERS or (tool and kind != CSV):
-        allowed = CSV if tool else "csv, json or parquet"
+    if kind not in FORMATS or (form != PLAIN and kind != CSV):
+        allowed = "csv, json, parquet or lp" if form == PLAIN else CSV
         raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
     if not target.parent.is_dir():
         raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
     file = TargetFile(target, may_replace=may_replace)
     file.check_free()
-    write = write_tool_csv if tool else WRITERS[kind]
     parts = Parts(target)
     state = parts.begin(source, resume=resume)
     is_query = source.lower().split(None, 1)[:1] == ["select"]
@@ -143,14 +159,28 @@ def export_query(
             on_progress(parts.state.rows + sum(map(len, rest)))
     schema = with_binary(schema, [*map(pa.parquet.read_schema, parts.paths()), *(table.schema for table in rest)])
     tables = (file.noted(table.cast(schema)) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
-    labelled = with_types(schema) if typed_header and kind != PARQUET else schema
+    labelled = with_types(schema) if typed_header and kind in (CSV, JSON) and form != IOTDB else schema
     tables = (table.rename_columns(labelled.names) for table in tables)
-    if guard and kind == CSV and not tool:
+    if guard and kind == CSV and form == PLAIN:
         labelled, tables = guarded_tables(labelled, tables)
+    # The tag keys are read after the rows, so that they cover a device that has appeared meanwhile.
+    write = _writer_of(session, kind, form, on_note)
     with file.writing() as out:
         rows = write(labelled, tables, out)
     parts.remove()
     return Exported(rows, file.kept)
+
+
+def _writer_of(session: Session, kind: str, form: str, on_note: Callable[[str], None]) -> Writer:
+    if kind == PARQUET:
+        return partial(write_parquet, tag_keys=_tag_keys(session))
+    if kind == LINES:
+        return LineExport(_tag_keys(session), on_note).write
+    return {PLAIN: WRITERS[kind], TOOL: write_tool_csv, IOTDB: write_iotdb_csv}[form]
+
+
+def _tag_keys(session: Session) -> TagKeys:
+    return TagKeys().after_claims((path, keys) for path, sets in session.tag_keys(ROOT).items() for keys in sets)
 
 
 @contextmanager

@@ -10,15 +10,16 @@ import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.csv_output import csv_of
+from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE, is_by_device, path_in
 from iotdb_cluster.client.encoding.pages import plain_floats
 from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.tables.arrow import type_name_of
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import LogicalType
+from iotdb_cluster.types.series_footer import SeriesFooter
 
-CSV, JSON, PARQUET = "csv", "json", "parquet"
-
-DEVICE = "Device"
-"""The column of devices in the result of a query by device."""
+CSV, JSON, PARQUET, LINES = FORMATS = ("csv", "json", "parquet", "lp")
 
 PART_ROWS = 100_000
 PART_BYTES = 64 * 1024 * 1024
@@ -42,13 +43,18 @@ def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> i
     return sum(counts)
 
 
-def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-    """Write rows with the types of the result; returns the number of rows."""
+def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO, tag_keys: TagKeys | None = None) -> int:
+    """Write rows with the types of the result, and the tag keys of their devices. Returns the number of rows."""
     count = 0
+    devices = {split_series(path)[0] for path in map(path_in, schema.names) if path}
     with pyarrow.parquet.ParquetWriter(out, schema) as writer:
         for table in _gathered(tables):
             writer.write_table(table)
             count += len(table)
+            if is_by_device(schema):
+                devices.update(filter(None, map(path_in, table.column(1).unique().drop_null().to_pylist())))
+        if tag_keys is not None:
+            writer.add_key_value_metadata(SeriesFooter(tag_keys.entries_for(devices)).metadata())
     return count
 
 
@@ -73,6 +79,7 @@ def write_json(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> 
 Writer = Callable[[pa.Schema, Iterator[pa.Table], BinaryIO], int]
 
 WRITERS: dict[str, Writer] = {CSV: write_csv, JSON: write_json, PARQUET: write_parquet}
+"""The formats that hold any result."""
 
 
 def with_types(schema: pa.Schema) -> pa.Schema:

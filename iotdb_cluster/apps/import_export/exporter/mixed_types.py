@@ -11,15 +11,15 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
-from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
+from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.sql.names import name_text, path_text
-from iotdb_cluster.types.paths import split_series, stored_node, stored_path
+from iotdb_cluster.sql.names import path_text, quoted
+from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_node, stored_path
 
 _DEVICES_IN_QUERY = 200
 _BY_DEVICE = re.compile(
@@ -59,11 +59,11 @@ def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa
     }
     alike: dict[tuple[tuple[str, str], ...], list[str]] = {}
     for device, own in sorted(of_device.items()):
-        alike.setdefault(tuple(sorted(own)), []).append(path_text(device))
+        alike.setdefault(tuple(sorted(own)), []).append(".".join([ROOT, *map(_in_backticks, nodes_of(device)[1:])]))
 
     def tables() -> Iterator[pa.Table]:
         for own, devices in alike.items():
-            names = ", ".join(name_text(name) for name, _ in own)
+            names = ", ".join(_in_backticks(name) for name, _ in own)
             for first in range(0, len(devices), _DEVICES_IN_QUERY):
                 paths = ", ".join(devices[first : first + _DEVICES_IN_QUERY])
                 with session.query(f"SELECT {names} FROM {paths}{found['rest']}") as part:
@@ -78,3 +78,8 @@ def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa
 
     schema = pa.schema([time.with_name(TIME), pa.field(DEVICE, pa.string()), *columns.values()])
     return schema, tables()
+
+
+def _in_backticks(node: str) -> str:
+    """Write a name for both dialects. They differ on which names, such as numbers, need backticks."""
+    return quoted(name_of(node))

@@ -11,7 +11,7 @@ from typing import BinaryIO
 import pyarrow as pa
 import pyarrow.parquet
 
-from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
+from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.expressions import END_OF_GROUP

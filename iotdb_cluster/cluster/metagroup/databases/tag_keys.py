@@ -149,6 +149,21 @@ class TagKeys:
             keys = keyed[1] if is_of_lines else None
         return keys or ()
 
+    def entries_for(self, devices: Iterable[str]) -> set[PathKeys]:
+        """The entries that another cluster needs to give these devices the same tags."""
+        entries: set[PathKeys] = set()
+        for device in filter(self.keys_of, devices):
+            root, database, measurement, *values = nodes_of(device)
+            path = f"{root}.{database}.{measurement}"
+            if (path, len(values)) not in self.owners and (
+                keyed := split_keyed_name(name_of(measurement), len(values))
+            ):
+                # A name with keys counts as such only beside the owner of its plain path.
+                path = f"{root}.{database}.{node_of(keyed[0])}"
+            if keys := self.owners.get((path, len(values))):
+                entries.add((path, keys))
+        return entries
+
     def table_of(self, device: str) -> str | None:
         """The path of a device without its tag values, such as `root.plant.press`. None if it has no tags."""
         keys = self.keys_of(device)

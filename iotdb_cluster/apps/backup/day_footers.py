@@ -1,0 +1,49 @@
+"""Notes in a published day what `import` needs to restore its series: their tag keys, and their own types.
+
+Numbers of different types share a column, and a DATE looks like an INT32. A footer names only the series that have
+values in its file. So a new series changes no other day.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.series_footer import SeriesFooter
+
+SeriesType = DataType | LogicalType
+
+
+class DayFooters:
+    """Makes the footers of one database."""
+
+    def __init__(self, series: Iterable[TimeseriesSchema], tag_keys: TagKeys) -> None:
+        self._tag_keys = tag_keys
+        self._types: dict[str, dict[str, SeriesType]] = {}
+        """By measurement and device."""
+        self._distinct_types: dict[str, set[SeriesType]] = {}
+        for one in series:
+            self._add_type(*split_series(one.path), one.logical_type or one.data_type)
+
+    def remember(self, earlier: SeriesFooter) -> None:
+        """Take in the footer of a file whose expired rows stay, because the cluster may have lost their series."""
+        self._tag_keys = self._tag_keys.after_claims(sorted(earlier.tag_keys))
+        for (device, measurement), kind in earlier.types.items():
+            self._add_type(device, measurement, kind)
+
+    def footer_of(self, table: Any, columns: Mapping[str, tuple[str, SeriesType]]) -> SeriesFooter:
+        """Describe some rows. `columns` has the measurement and the apparent type of each column, by its name."""
+        footer = SeriesFooter(self._tag_keys.entries_for(table["device"].unique().to_pylist()))
+        for name, (measurement, apparent) in columns.items():
+            if self._distinct_types.get(measurement, set()) <= {apparent}:
+                continue
+            for device in table["device"].filter(table[name].is_valid()).unique().to_pylist():
+                kind = self._types[measurement].get(device, apparent)
+                if kind is not apparent:
+                    footer.types[device, measurement] = kind
+        return footer
+
+    def _add_type(self, device: str, measurement: str, kind: SeriesType) -> None:
+        self._types.setdefault(measurement, {}).setdefault(device, kind)
+        self._distinct_types.setdefault(measurement, set()).add(kind)

@@ -1,0 +1,152 @@
+"""Writes a result as InfluxDB's line protocol (docs/export.md, "Line protocol")."""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import pairwise
+from typing import BinaryIO
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.import_export.exporter.line_names import LineNames, cannot_hold
+from iotdb_cluster.apps.import_export.exporter.series_columns import (
+    SeriesColumn,
+    concatenated,
+    date_texts,
+    is_by_device,
+    series_columns,
+)
+from iotdb_cluster.apps.line_protocol.paths import POLICY_SIGN
+from iotdb_cluster.client.encoding.time_texts import time_texts
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import series_path, stored_path
+from iotdb_cluster.types.precision import GREATEST_TIME, Precision
+from iotdb_cluster.types.schema import LogicalType
+
+_FIELD_TYPES = {
+    "BOOLEAN": "boolean",
+    **dict.fromkeys(("INT32", "INT64", "TIMESTAMP"), "integer"),
+    **dict.fromkeys(("FLOAT", "DOUBLE"), "decimal"),
+    **dict.fromkeys(("TEXT", "STRING", "DATE"), "string"),
+}
+_TIME_MAX_NS = GREATEST_TIME - 1
+"""InfluxDB takes the times from the negative of this up to this."""
+_PIECE_CELLS = 1 << 17
+"""So many values are converted at a time. Each repeats the name of its field, so the text is many times larger."""
+
+
+class LineExport:
+    """Writes one file."""
+
+    def __init__(self, tag_keys: TagKeys, on_note: Callable[[str], None]) -> None:
+        self._on_note = on_note
+        self._names = LineNames(tag_keys)
+        self._series_with_line_break = ""
+
+    def write(self, schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
+        """Write a line for each device and time, and return their number. Raises `CommandRefused`."""
+        columns = series_columns(schema, "line protocol")
+        count = 0
+        for table in tables:
+            for device, own_columns, rows in _by_device(table, columns):
+                step = max(1, _PIECE_CELLS // len(rows.schema))
+                for first in range(0, len(rows), step):
+                    lines = self._lines(device, own_columns, rows.slice(first, step))
+                    if lines and not count:
+                        out.write(self._preamble().encode())
+                    out.writelines(lines)
+                    count += len(lines)
+        for note in self._notes():
+            self._on_note(note)
+        return count
+
+    def _notes(self) -> Iterator[str]:
+        """Say what the user must know before loading the file."""
+        if self._names.renamed:
+            device, measurement = self._names.renamed
+            yield f"devices without tag keys are measurements of their own: {path_text(device)} is {measurement!r}"
+        if self._series_with_line_break:
+            yield (
+                f"{path_text(self._series_with_line_break)} has strings with line breaks, which 'influx -import' "
+                "changes: send the file to /write instead"
+            )
+
+    def _preamble(self) -> str:
+        """`influx -import` needs these lines. They are comments to all other readers."""
+        database, _, policy = self._names.database.partition(POLICY_SIGN)
+        of_policy = f"# CONTEXT-RETENTION-POLICY:{policy}\n" if policy else ""
+        return f"# DML\n# CONTEXT-DATABASE:{database}\n{of_policy}"
+
+    def _lines(self, device: str, columns: Sequence[SeriesColumn], rows: pa.Table) -> list[bytes]:
+        """`rows` has the times, and then the values of `columns`."""
+        times = rows.column(0)
+        fields = [
+            self._fields(device, column, times, values)
+            for column, values in zip(columns, rows.columns[1:], strict=True)
+            if values.null_count < len(values)
+        ]
+        if not fields:
+            return []
+        joined = pc.binary_join_element_wise(*fields, "", null_handling="replace")
+        has_values = pc.not_equal(joined, "")
+        listed = pc.utf8_slice_codeunits(joined.filter(has_values), len(","))
+        times_ns = _times_ns(device, times.filter(has_values)).cast(pa.string())
+        lines = concatenated(f"{self._names.head_of(device)} ", listed, " ", times_ns, "\n")
+        return list(lines.cast(pa.binary()).to_pylist())
+
+    def _fields(
+        self, device: str, column: SeriesColumn, times: pa.ChunkedArray, values: pa.ChunkedArray
+    ) -> pa.ChunkedArray:
+        """Write `,key=value` for each value."""
+        series = series_path(device, column.measurement)
+        if pa.types.is_binary(values.type):
+            values = _as_strings(series, column, values)
+        field_type = _FIELD_TYPES[column.type_name]
+        key = f",{self._names.field_of(device, column.measurement, field_type)}="
+        if field_type == "integer":
+            return concatenated(key, values.cast(pa.int64()).cast(pa.string()), "i")
+        if field_type == "string":
+            strings = date_texts(values) if column.type_name == LogicalType.DATE.name else values
+            if pc.any(pc.match_substring(strings, "\n")).as_py():
+                self._series_with_line_break = series
+            return concatenated(key, '"', pc.replace_substring_regex(strings, r'["\\]', r"\\\0"), '"')
+        if field_type == "decimal" and (row := pc.index(pc.is_finite(values), False).as_py()) >= 0:
+            time = time_texts(times.slice(row, 1))[0]
+            raise cannot_hold(series, f"it is {values[row]} at {time}. Leave such points out, or export it as Parquet")
+        return concatenated(key, values.cast(pa.string()))
+
+
+def _by_device(table: pa.Table, columns: list[SeriesColumn]) -> Iterator[tuple[str, list[SeriesColumn], pa.Table]]:
+    """Divide a table. Each part has the times, and then the values of some columns of one device."""
+    if is_by_device(table.schema):
+        ordered = table.take(pc.sort_indices(table.column(1)))
+        runs = pc.run_end_encode(ordered.column(1).combine_chunks())
+        rows = ordered.remove_column(1)
+        bounds = pairwise([0, *runs.run_ends.to_pylist()])
+        for device, (first, end) in zip(runs.values.to_pylist(), bounds, strict=True):
+            yield stored_path(device), columns, rows.slice(first, end - first)
+        return
+    of_device: dict[str, list[SeriesColumn]] = {}
+    for column in columns:
+        of_device.setdefault(column.device, []).append(column)
+    for device, own_columns in of_device.items():
+        yield device, own_columns, table.select([0, *(column.place for column in own_columns)])
+
+
+def _as_strings(series: str, column: SeriesColumn, values: pa.ChunkedArray) -> pa.ChunkedArray:
+    """A column of strings is binary if any of its devices has one that is not UTF-8. The refusal names that device."""
+    if column.type_name == LogicalType.BLOB.name:
+        raise cannot_hold(series, "it is a BLOB. Leave it out, or export it as Parquet")
+    try:
+        return values.cast(pa.string())
+    except pa.ArrowInvalid:
+        raise cannot_hold(series, "it has strings that are not UTF-8. Leave it out, or export it as Parquet") from None
+
+
+def _times_ns(device: str, times: pa.ChunkedArray) -> pa.ChunkedArray:
+    unit_ns = 10**9 // Precision(times.type.unit).per_second
+    numbers = times.cast(pa.int64())
+    for time in pc.min_max(numbers).as_py().values():
+        if abs(time) * unit_ns > _TIME_MAX_NS:
+            raise cannot_hold(device, f"its timestamp {time} is not {Precision.NS.span}. Leave it out with WHERE")
+    return pc.multiply(numbers, unit_ns)
