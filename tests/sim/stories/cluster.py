@@ -7,7 +7,7 @@ import numpy as np
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.datagroup.compaction_timing import FOLD_DELAY_MS
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.moving_scene import MovingScene
@@ -115,7 +115,9 @@ class Cluster(MovingScene):
         key = node.host, node.incarnation
         if key not in self._sessions:
             address = node.host, CLIENT_PORT
-            self._sessions[key] = Session([address], timeout_ms=LIMIT_MS, time_zone="Z", dialect="current", tls=False)
+            self._sessions[key] = InternalSession(
+                [address], timeout_ms=LIMIT_MS, time_zone="Z", dialect="current", tls=False
+            )
         return self._sessions[key]
 
     def execute(self, statement, node=None):

@@ -14,6 +14,7 @@ from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from tests.sim.cluster.real_clients import real_clients_in
 from tests.sim.stories.backups import Backups
 from tests.sim.stories.cluster import Cluster
+from tests.sim.stories.dashboard import Dashboard
 from tests.sim.stories.meetings import Meetings
 from tests.sim.stories.model import Model
 from tests.sim.stories.step import Skipped
@@ -31,6 +32,7 @@ class Run:
         self.meetings = Meetings()
         self.line_writer = LineWriter()
         self.backups = Backups(cluster, directory)
+        self.dashboard = Dashboard(cluster.setup.seed)
         self.saved = None
         """The name of the user's last backup, and the model of that moment."""
         self.earlier_files = defaultdict(list)
@@ -46,6 +48,8 @@ class Run:
             step.play(self)
         self.meetings.note_change(step.kind(), self.model.changed)
         self.model.changed = set()
+        if self.cluster.setup.has_dashboard:
+            self.dashboard.refresh(self)
         self.cluster.check_stores()
 
 

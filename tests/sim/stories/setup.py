@@ -70,6 +70,8 @@ class Setup:
     """If true, all rows with a gap are stored as sparse rows."""
     has_small_pages: bool = False
     """If true, readers have the thresholds of `tests/sim/cluster/thresholds.py`."""
+    has_dashboard: bool = False
+    """If true, moving aggregates are repeated between all steps. They fill the caches, so most stories have none."""
     limits: dict[str, float] = field(default_factory=dict)
 
     @classmethod
@@ -78,8 +80,9 @@ class Setup:
         nodes, replicas = random.choices([(1, 1), (2, 1), (1, 2), (2, 2), (3, 3)], [24, 4, 1, 1, 3])[0]
         choices = LIMITS | COSTLY_LIMITS if random.random() < 0.2 else LIMITS
         limits = {name: random.choice((None, *values)) for name, values in choices.items()}
+        seed = random.randrange(1_000)
         return cls(
-            seed=random.randrange(1_000),
+            seed=seed,
             nodes=nodes,
             replicas=replicas,
             memory_bytes=random.choice((4_000, 1 << 20, 1 << 20, 1 << 20)),
@@ -88,6 +91,7 @@ class Setup:
             keeps_deletions=random.random() < 0.5,
             is_sparse=random.random() < 0.2,
             has_small_pages=random.random() < 0.1,
+            has_dashboard=seed % 3 == 0,
             limits={name: value for name, value in limits.items() if value is not None},
         )
 
