@@ -57,9 +57,9 @@ class _EagerKeeper(OrderingKeeper):
     def _limits(self, *arguments, **options):
         return replace(super()._limits(*arguments, **options), settled_version=inf, ended_before=inf)
 
-    async def _write(self, job):
+    async def _write(self, job, member, plan):
         await self._pause(self._job_ms)
-        await super()._write(job)
+        await super()._write(job, member, plan)
 
     async def _in_turn(self, work):
         if getattr(work, "__name__", "") == "finish":
