@@ -36,10 +36,13 @@ class Run:
         return max(least, round(count * self.scale))
 
     def add(self, case: str, system: System, value: float | None) -> None:
-        """Keep a figure with three significant digits, and show it at once."""
-        value = None if value is None else _rounded(value)
-        self.figures.setdefault(case, {})[system.name] = value
-        print(f"{system.name}: {case}: {value}", file=sys.stderr, flush=True)
+        """Keep a figure in the column of a system, and show it at once."""
+        self.keep(case, system.name, value)
+        print(f"{system.name}: {case}: {self.figures[case][system.name]}", file=sys.stderr, flush=True)
+
+    def keep(self, case: str, column: str, value: float | None) -> None:
+        """Keep a figure with three significant digits."""
+        self.figures.setdefault(case, {})[column] = None if value is None else _rounded(value)
 
 
 def combined(results: Sequence[Result]) -> Result:
@@ -52,7 +55,9 @@ def combined(results: Sequence[Result]) -> Result:
         figures[case] = dict.fromkeys(row)
         ranges[case] = {}
         for system in row:
-            values = [result["figures"][case][system] for result in results]
+            values = [
+                result["figures"][case][system] for result in results if system in result["figures"].get(case, {})
+            ]
             if None not in values:
                 figures[case][system] = _rounded(statistics.median(values))
                 ranges[case][system] = [min(values), max(values)]

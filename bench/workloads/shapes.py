@@ -1,0 +1,135 @@
+"""The memory of nodes on machines with 2 GB, for data of unusual shapes."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from itertools import zip_longest
+
+import psutil
+
+from bench.run import Run
+from bench.shapes.data import DATABASE, SHAPES, Shape
+from bench.shapes.life import Cost, Life
+from bench.shapes.memory_watch import repeating
+from bench.shapes.small_cluster import PARTITION_CELLS, SmallCluster, count_in_log
+from bench.shapes.small_node import anonymous_mb
+from bench.systems.cluster import TIMEOUT_MS, Cluster, EarlierRelease
+from bench.workloads.spread import remove_node, settle
+from iotdb_cluster.client.session import Session
+
+SIZES = {"usual": 1, "tenfold": 10}
+GROWTH_MAX = 1.3
+NOISE_MB = 32
+"""The allocator alone makes the peaks of equal work differ by so much."""
+NOISE_S = 1
+PARTITION_SHARE = 0.6
+"""A partition has at most so much of a history. In a plant, the other series would fill it, and have it ordered."""
+KILL_MB = 1_536
+
+
+def shapes(run: Run) -> None:
+    """Memory and CPU time of all work that holds rows, for seven shapes at a usual size and at ten times that."""
+    for like in run.clusters:
+        like.stop()
+        for shape in SHAPES:
+            name = f"{like.name}, {shape.name}" if isinstance(like, EarlierRelease) else shape.name
+            sizes = [size for size in SIZES if run.only in f"{shape.name} {size}"]
+            costs = [_measure(run, like, shape, name, size) for size in sizes]
+            if len(costs) == len(SIZES):
+                _mark_growth(name, *costs)
+
+
+def _measure(run: Run, like: Cluster, shape: Shape, name: str, size: str) -> Mapping[str, Cost | None]:
+    steps = SIZES[size] * run.scaled(shape.usual_steps, least=8)
+    points = steps * shape.series
+    partition_cells = min(PARTITION_CELLS, round(PARTITION_SHARE * points))
+    with (
+        SmallCluster(like, "measured", 1, partition_cells).running(records_jobs=True) as cluster,
+        SmallCluster(like, "receiver", 1).running() as other,
+    ):
+        life = Life(cluster, other, shape, steps, command_s=3 * run.seconds)
+        life.play()
+    for work, cost in life.costs.items():
+        run.keep(f"{name}: {work}", f"{size}, MB", None if cost is None else cost.memory_mb)
+        if cost is not None and cost.cpu_s is not None:
+            run.keep(f"{name}: {work}", f"{size}, CPU ns a point", 1e9 * cost.cpu_s / points)
+    return life.costs
+
+
+def _mark_growth(name: str, usual: Mapping[str, Cost | None], tenfold: Mapping[str, Cost | None]) -> None:
+    for work, before in usual.items():
+        after = tenfold.get(work)
+        if before is None or after is None:
+            continue
+        if after.memory_mb > max(GROWTH_MAX * before.memory_mb, before.memory_mb + NOISE_MB):
+            print(f"GROWS: {name}: {work}: from {before.memory_mb:.0f} to {after.memory_mb:.0f} MB")
+        if before.cpu_s and after.cpu_s and after.cpu_s > max(NOISE_S, GROWTH_MAX * SIZES["tenfold"] * before.cpu_s):
+            print(f"GROWS: {name}: {work}: from {before.cpu_s:.1f} to {after.cpu_s:.1f} CPU s")
+
+
+class _Killer:
+    """Stands for the kernel: it kills a node whose processes together pass `KILL_MB`."""
+
+    def __init__(self, cluster: SmallCluster) -> None:
+        self._cluster = cluster
+        self._children = {pid: [child.pid for child in psutil.Process(pid).children()] for pid in cluster.pids}
+        self.peak_mb = 0.0
+
+    def look(self) -> None:
+        for pid in self._cluster.pids:
+            used_mb = sum(map(anonymous_mb, [pid, *self._children.get(pid, ())]))
+            self.peak_mb = max(self.peak_mb, used_mb)
+            if used_mb > KILL_MB:
+                with suppress(psutil.NoSuchProcess):
+                    psutil.Process(pid).kill()
+                raise AssertionError(f"a node was killed at {used_mb:.0f} MB")
+
+
+def small_machines(run: Run) -> None:
+    """Three nodes take all shapes into one database, order it, serve a backup, and change. None may pass 1.5 GB."""
+    steps = {shape: run.scaled(2 * shape.usual_steps, least=8) for shape in SHAPES}
+    for like in run.clusters:
+        like.stop()
+        with SmallCluster(like, "small", 3).running(with_gateways=True) as cluster:
+            killer = _Killer(cluster)
+            with repeating(killer.look, 0.02):
+                for stage in _stages(cluster, steps):
+                    run.add(f"{stage}, peak of a node with its gateway, MB", like, killer.peak_mb)
+                    killer.peak_mb = 0
+
+
+def _stages(cluster: SmallCluster, steps: Mapping[Shape, int]) -> Iterator[str]:
+    """Yield the name of each stage at its end."""
+    header = cluster.leader_of(DATABASE.removeprefix("root."))
+    with Session([(header.ip, header.client_port)], timeout_ms=TIMEOUT_MS, repeatable=True) as session:
+        # The shapes take turns, so they share flushes and merges.
+        for _ in zip_longest(*[shape.write(session, range(count)) for shape, count in steps.items()]):
+            pass
+    cluster.wait_until_idle()
+    cluster.flush()
+    yield "writes and merges"
+
+    cluster.order_history()
+    for node in cluster.local.nodes:
+        assert count_in_log(node, "span_ordered"), f"{node.name} has ordered nothing"
+    yield "ordering"
+
+    cluster.run_command("backup", "backup")
+    yield "a backup"
+
+    cluster.add_node()
+    settle(cluster)
+    yield "addNode"
+
+    all_nodes = list(cluster.local.nodes)
+    remove_node(cluster, header)
+    settle(cluster)
+    yield "removeNode"
+
+    for node in cluster.local.nodes:
+        with Session([(node.ip, node.client_port)], timeout_ms=TIMEOUT_MS) as session:
+            for shape, count in steps.items():
+                shape.check(session, count)
+    yield "reading every point from each node"
+
+    for node in all_nodes:
+        assert not count_in_log(node, "job_paused"), f"a job of {node.name} has given way"
