@@ -9,7 +9,6 @@ from typing import Annotated
 from uuid import uuid4
 
 import typer
-from rich.filesize import decimal
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
 from iotdb_cluster.apps.backup.backups import back_up, check_sizes, damage_in, without_unreadable
@@ -40,7 +39,7 @@ from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.devices import STRONG_READS
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB, size_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.patterns import Pattern
@@ -102,7 +101,7 @@ def backup(
         assert source is not None, "it is one of the two"
         made = back_up(source, archive, before, began, bar, CheckPlan.of(archive, check_every, keep))
         bar.stop()
-        say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
+        say(f"generation {described(made)}; {size_text(archive.copied_bytes)} copied")
         miswritten = archive.files.known_damage(made.files)
         for damage in miswritten:
             complain(str(damage))
@@ -131,7 +130,7 @@ def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: Backup
 
 
 def described(generation: BackupGeneration) -> str:
-    size = decimal(sum(file.size for file in generation.files))
+    size = size_text(sum(file.size for file in generation.files))
     missing = f", without {', '.join(generation.missing)}" if generation.missing else ""
     began = f"{time_of(generation.name).astimezone():%Y-%m-%d %H:%M:%S %z}"
     return f"{number_of(generation.name)} of {began}: {counted(len(generation.databases), 'database')}, {size}{missing}"
