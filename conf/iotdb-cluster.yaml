@@ -1,5 +1,5 @@
 # A single node on this machine. `make fix` generates this file from settings.py.
-# Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes.
+# Units: _ms milliseconds, _s seconds, _mb MB (1,048,576 bytes), _bytes bytes.
 
 # The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and
 # brackets for IPv6. Only read when a node starts for the first time.
@@ -53,8 +53,9 @@ replica_num: 1
 # Nodes of clusters with different names refuse each other.
 #cluster_name: "default"
 
-# The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. Set it after the first
-# start. A node with an empty directory then joins only this cluster, and never begins a new one.
+# The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. After the first start,
+# 'iotdb-cluster set-cluster-id' sets it. A node with an empty directory then joins only this cluster, and
+# never begins a new one.
 #cluster_id: ""
 
 # If 'start --auto' replaces a member because its directory is empty, 'status' warns, and no other member is

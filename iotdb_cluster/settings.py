@@ -186,7 +186,7 @@ TLS_MODE = _one_of("off", "allow", "require")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """All settings of a node. Units: `_ms` milliseconds, `_s` seconds, `_mb` MiB, `_bytes` bytes."""
+    """All settings of a node. Units: `_ms` milliseconds, `_s` seconds, `_mb` MB of 1,024 kB, `_bytes` bytes."""
 
     # The first names and defaults are those of IoTDB 0.10.
     local_ip: str = ADDRESS.setting(
@@ -236,8 +236,9 @@ class Settings:
     )
     cluster_id: str = CLUSTER.setting(
         "",
-        "The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. Set it after the first "
-        "start. A node with an empty directory then joins only this cluster, and never begins a new one.",
+        "The cluster that this node belongs to, as 'iotdb-cluster status --json' shows it. After the first start, "
+        "'iotdb-cluster set-cluster-id' sets it. A node with an empty directory then joins only this cluster, and "
+        "never begins a new one.",
         _cluster_id,
     )
     confirm_replacements: bool = CLUSTER.setting(

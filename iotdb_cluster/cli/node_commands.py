@@ -10,6 +10,7 @@ from typing import Annotated, NoReturn
 import typer
 
 from iotdb_cluster.cli.local.background_node import BackgroundNode
+from iotdb_cluster.cli.local.cluster_id import record_cluster_id
 from iotdb_cluster.cli.local.foreground import run_local
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.new_configuration import write_configurations
@@ -188,6 +189,30 @@ def install(
         )
 
 
+def set_cluster_id(
+    conf: Annotated[
+        Path | None,
+        typer.Option(
+            "-c", "--conf", metavar="CONF_DIR", show_default="this machine's", help="Configuration directory."
+        ),
+    ] = None,
+) -> None:
+    """Record the cluster's id in a node's configuration.
+
+    If the node later starts with an empty directory, as when its disk is not mounted, it then begins no new cluster.
+    Run this on each machine once the cluster has started. It needs no restart, and never replaces another id.
+    """
+    say(record_cluster_id(conf or _conf_of_this_machine()))
+
+
+def _conf_of_this_machine() -> Path:
+    """Find the configuration of the service, or else that of a node which is started by hand."""
+    found = configured_among(*CONF_DIRECTORIES)
+    if not found:
+        raise CommandRefused("this machine has no node: run this in the directory that holds conf/, or pass -c")
+    return found[0]
+
+
 def _existing_conf() -> Path:
     """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
     found = configured_among(*reversed(CONF_DIRECTORIES))
@@ -297,10 +322,7 @@ def restart(
     """
     from iotdb_cluster.cli.local.safe_restart import restart_node  # The checks of a cluster are slow to import.
 
-    conf = conf or next(iter(configured_among(*CONF_DIRECTORIES)), None)
-    if conf is None:
-        raise CommandRefused("this machine has no node: run this in the directory that holds conf/, or pass -c")
-    restart_node(conf, timeout_s, say)
+    restart_node(conf or _conf_of_this_machine(), timeout_s, say)
 
 
 def add(

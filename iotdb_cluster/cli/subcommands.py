@@ -61,6 +61,9 @@ _GROUPS = {
         "install": Subcommand(
             Kind.LOCAL, "node_commands:install", "Install a node as a systemd service of this machine."
         ),
+        "set-cluster-id": Subcommand(
+            Kind.LOCAL, "node_commands:set_cluster_id", "Record the cluster's id in a node's configuration."
+        ),
         "cert": Subcommand(Kind.LOCAL, "node_commands:cert", "Issue or renew certificates for nodes and clients."),
         "secret": Subcommand(Kind.LOCAL, "node_commands:secret", "Print a new value for cluster_secret."),
     },

@@ -5,6 +5,7 @@ A file survives only if it is synced, and if each new directory on its path is s
 
 import errno
 import os
+import shutil
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,16 +24,39 @@ def write_file(file: Path, content: bytes, mode: int = 0o666, *, is_durable: boo
     Unless it `is_durable`, the file may hold any bytes after a power cut.
     """
     make_directories(file.parent)
+    with _replacement(file, mode, is_durable=is_durable) as output:
+        output.write(content)
+    return f"wrote {file}"
+
+
+def rewrite_file(file: Path, content: bytes) -> None:
+    """Replace the content of a file in one step. Its owner, its permissions and the symbolic links to it stay."""
+    file = file.resolve()
+    before = file.stat()
+    with _replacement(file, 0o600, is_durable=True) as output:
+        os.fchown(output.fileno(), before.st_uid, before.st_gid)
+        shutil.copystat(file, output.name)
+        output.write(content)
+
+
+@contextmanager
+def _replacement(file: Path, mode: int, *, is_durable: bool) -> Iterator[IO[bytes]]:
+    """Open a new file, which takes the place of `file` once it is written."""
     new = file.with_name(f"{file.name}.new")
     new.unlink(missing_ok=True)
-    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
-        output.write(content)
-        if is_durable:
-            sync_file(output)
-    new.replace(file)
+    try:
+        with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
+            yield output
+            if is_durable:
+                sync_file(output)
+        new.replace(file)
+    except FileExistsError:
+        raise  # The new file is that of another process.
+    except OSError:
+        new.unlink(missing_ok=True)
+        raise
     if is_durable:
         sync_directory(file.parent)
-    return f"wrote {file}"
 
 
 @contextmanager

@@ -36,7 +36,7 @@ def set_up(nodes):
     first.follow("guide/set-up.md", "On any machine: check")
     settings = {node.follow("guide/set-up.md", "On each machine: set the cluster's id") for node in nodes}
     assert 1 == len(settings)
-    assert re.fullmatch(r'cluster_id: "[0-9a-f]{32}"\n', settings.pop())
+    assert re.fullmatch(r"cluster_id is now [0-9a-f]{32} in \S+\n", settings.pop())
 
 
 def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machines):

@@ -14,7 +14,7 @@ from iotdb_cluster.server.node.configuration.chosen_zone import init_mark
 from iotdb_cluster.server.node.configuration.config_formats import is_properties, settings_in
 from iotdb_cluster.settings import Section, Settings
 
-UNITS = "Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes."
+UNITS = "Units: _ms milliseconds, _s seconds, _mb MB (1,048,576 bytes), _bytes bytes."
 
 SHIPPED = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1}
 """The file in `conf/` describes a single node, so that a clone serves as it is."""
