@@ -5,6 +5,7 @@ from itertools import cycle
 from random import Random
 
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, MeasurementTest, Partial, PartialFunction, RowChoice
+from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.sim.stories.model import HOUR_MS, TICKS, time_of
 from tests.sim.stories.questions import compare
@@ -28,16 +29,18 @@ class Panel:
     """Only the rows with a value of this measurement count."""
 
     def scan(self, devices, first, last):
+        paths = list(map(stored_path, devices))
         condition = ((MeasurementTest(self.needs),),) if self.needs else ()
         aggregation = Aggregation(range(len(devices)), self.partials, self.width, self.origin)
-        return DeviceScan(devices, None, first, last, RowChoice.ALL, condition=condition, aggregation=aggregation)
+        return DeviceScan(paths, None, first, last, RowChoice.ALL, condition=condition, aggregation=aggregation)
 
     def expected(self, all_series, first, last):
         rows = {}
         for series in all_series:
+            device = stored_path(series.device)
             for time, value in series.points.items():
                 if first <= time <= last:
-                    rows.setdefault((series.device, time), {})[series.measurement, DataType[series.data_type]] = value
+                    rows.setdefault((device, time), {})[series.measurement, DataType[series.data_type]] = value
         results = {}
         for (device, time), row in sorted(rows.items()):
             if self.needs in (None, *(name for name, _ in row)):
@@ -84,7 +87,7 @@ class Dashboard:
     def refresh(self, run):
         first = time_of(self._random.choice((0, self._random.randrange(TICKS // 8))))
         last = time_of(self._random.choice((TICKS - 1, self._random.randrange(TICKS // 8, TICKS))))
-        for panel in (_MAIN, next(self._others)):
+        for panel in (next(self._others), _MAIN):
             for database in sorted(run.model.databases):
                 all_series = run.model.below(database)
                 scan = panel.scan(sorted({series.device for series in all_series}), first, last)
