@@ -6,6 +6,7 @@ series. Replicas have one for all devices, so their hashes cover the device, too
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from hashlib import blake2b
 
@@ -61,6 +62,20 @@ def checksum_of(rows: DeviceRows) -> Checksum:
     return sum((Checksum(0, int(each.sum(dtype=np.uint64))) for each in hashes), Checksum(rows.points))
 
 
+def with_hashed_texts(rows: DeviceRows) -> DeviceRows:
+    """Replace each text by its hash of 8 bytes. The rows keep their checksum, and are good for nothing else."""
+    if isinstance(rows.columns, SparseColumns):
+        cells = dict(rows.columns.cells)
+        if (texts := cells.get(DataType.TEXT)) is not None:
+            cells[DataType.TEXT] = replace(texts, values=bits_of_values(texts.values, DataType.TEXT))
+        return replace(rows, columns=SparseColumns(len(rows), cells))
+    columns = {
+        key: Column(bits_of_values(column.values, DataType.TEXT), column.valid) if key[1] is DataType.TEXT else column
+        for key, column in rows.columns.items()
+    }
+    return replace(rows, columns=columns)
+
+
 def device_hashes(devices: Sequence[str]) -> Hashes:
     return np.frombuffer(b"".join([_digest(device.encode()) for device in devices]), "<u8")
 
@@ -92,7 +107,12 @@ def _sparse_hashes(of_rows: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
 
 
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
-    """Equal for equal values. NaN equals itself, and -0.0 differs from 0.0. A text is represented by a hash."""
+    """Equal for equal values. NaN equals itself, and -0.0 differs from 0.0. A text is represented by a hash.
+
+    Texts may be hashes already, as after `with_hashed_texts`.
+    """
+    if data_type is DataType.TEXT and not values.dtype.hasobject:
+        return values.copy()
     if data_type is DataType.TEXT:
         texts = values.tolist()
         digests = {text: _digest(text or b"") for text in set(texts)}

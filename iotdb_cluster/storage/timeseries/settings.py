@@ -6,6 +6,9 @@ from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.precision import Precision
 
+_HELD_PIECES = 16
+_TEXT_FACTOR_MAX = 4
+
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
@@ -21,7 +24,7 @@ class StoreSettings:
     piece_cells: int = 1 << 19
     """Cells that a merge handles at a time, with the empty ones. It has about ten such pieces in memory."""
     least_group_rows: int = 1_024
-    """Many columns or long strings shorten a row group only to so many rows. Each column of it costs 600 bytes."""
+    """Many columns shorten a row group only to so many rows. Each column of it costs 600 bytes."""
     most_group_cells: int = 1 << 23
     """No row group has more cells, because a writer and a reader of all columns have a whole one in memory."""
     group_text_bytes: int = 4 * MIB
@@ -116,6 +119,18 @@ class StoreSettings:
             summary_cache_bytes=2 * sixteenth,
             opened_files_bytes=2 * sixteenth,
         )
+
+    @property
+    def held_bytes(self) -> int:
+        """The decoded rows that a job keeps of all its inputs together. With less, it would decode them more often."""
+        return 8 * _HELD_PIECES * self.piece_cells
+
+    def most_text_bytes_with(self, columns: int) -> int:
+        """The strings of a row group may grow to this size while it has fewer than `least_group_rows`.
+
+        That serves the other columns, which need enough rows for compression and statistics.
+        """
+        return self.group_text_bytes * min(max(1, columns), _TEXT_FACTOR_MAX)
 
     def rows_per_piece_with(self, columns: int) -> int:
         """The rows that a merge handles at a time. There are no columns if all points are deleted."""

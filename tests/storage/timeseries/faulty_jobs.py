@@ -38,7 +38,7 @@ def dropped_last_row(patch, is_active):
 
 def overwritten_value_wins(patch, is_active):
     _plant(patch, flush, "MergedOrder", is_active, lambda right, parts: right(parts[::-1]))
-    _plant(patch, compaction, "merged", is_active, lambda right, sources, rows: right(sources[::-1], rows))
+    _plant(patch, compaction, "merged", is_active, lambda right, sources, *limits: right(sources[::-1], *limits))
 
 
 def wrong_scale(patch, is_active):

@@ -194,8 +194,8 @@ def test_text_that_is_no_utf8_survives_in_a_binary_column(bench: Any) -> None:
     assert [(1, b"fine"), (2, b"\xff\0"), (3, b"")] == read_all(bench.store, "root.sg.d.t")
 
 
-def test_long_texts_make_small_row_groups(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.writer._GROUP_MAX_BYTES", 10_000)
+def test_long_texts_make_small_row_groups(bench_over: Any) -> None:
+    bench = bench_over(group_text_bytes=10_000)
     bench.device("root.sg.d", t=T)
     texts = [b"%d" % n * 1000 for n in range(20)]
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(20))))
@@ -363,21 +363,23 @@ def test_no_flipped_bit_changes_a_result_while_the_node_runs(
         data[at] ^= bit
 
 
-def test_a_page_that_loses_rows_in_an_open_file_is_noticed(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("name", "column"), [("a", 2), ("t", 3)])
+def test_a_page_that_loses_rows_in_an_open_file_is_noticed(bench, monkeypatch, name, column):
     """The footer is verified when a file is opened. A damaged page header still lets the reader skip the page."""
     monkeypatch.setattr(bench.disk, "view", lambda path: memoryview(bench.disk.files[path]))
-    bench.device("root.sg.d", a=I, t=T)
-    bench.write(tablet("root.sg.d", {"a": (I, [1, 2]), "t": (T, [b"x", b"y"])}, [1, 2]))
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.parquet.reader.LONG_TEXT_BYTES", 0)
+    bench.device("root.sg.d", a=I, t=T, u=T)
+    bench.write(tablet("root.sg.d", {"a": (I, [1, 2]), "t": (T, [b"v", b"w"]), "u": (T, [b"x", b"y"])}, [1, 2]))
     bench.flush()
-    assert [(1, b"x"), (2, b"y")] == read_all(bench.store, "root.sg.d.t")
+    assert [(1, b"x"), (2, b"y")] == read_all(bench.store, "root.sg.d.u")
     (path,) = [name for name in bench.disk.files if name.endswith(".parquet")]
     data = bench.disk.files[path]
-    page = pq.read_metadata(pa.BufferReader(bytes(data))).row_group(0).column(2).data_page_offset
+    page = pq.read_metadata(pa.BufferReader(bytes(data))).row_group(0).column(column).data_page_offset
 
     data[page + 1] ^= 0x02  # The type of the page is now one that readers skip.
 
     with pytest.raises(FileDamaged, match=path):
-        read_all(bench.store, "root.sg.d.a")
+        read_all(bench.store, f"root.sg.d.{name}")
 
 
 @pytest.mark.parametrize("is_inside", [False, True])

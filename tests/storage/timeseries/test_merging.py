@@ -1,6 +1,8 @@
 """Merging sorted sources: which pieces are in memory at the same time."""
 
 from collections.abc import Iterator
+from itertools import product
+from random import Random
 
 import numpy as np
 import pytest
@@ -9,6 +11,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged
 from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.timeseries_model import device_rows
 
 ROWS = 10
 NO_ROWS = DeviceRows((), np.zeros(0, np.int32), np.zeros(0, np.int64), {})
@@ -53,3 +56,23 @@ def test_a_source_that_ends_early_is_not_waited_for() -> None:
 
     assert [] == list(merged([none(), none()], ROWS))
     assert [10] == [len(rows) for rows in merged([none(), [piece([], "d", 0)]], ROWS)]
+
+
+@pytest.mark.parametrize("held_bytes", [0, 100, 400])
+def test_rows_that_do_not_fit_are_read_again_and_the_last_source_still_wins(held_bytes):
+    random = Random(held_bytes)
+    key = "s", DataType.INT64
+    for _ in range(20):
+        expected = {}
+        sources = []
+        for number in range(5):
+            keys = sorted(random.sample(list(product("de", range(20))), 2 * ROWS))
+            expected |= dict.fromkeys(keys, number)
+            rows = [(device, time, {key: number}) for device, time in keys]
+            halves = rows[:ROWS], rows[ROWS:]
+            sources.append([UnreadPiece(half[0][:2], lambda half=half: device_rows(half)) for half in halves])
+        found = []
+        for step in merged(sources, random.randint(1, 30), held_bytes):
+            keys = zip(np.repeat(step.devices, step.counts), step.times, strict=True)
+            found += zip(keys, step.columns[key].values, strict=True)
+        assert sorted(expected.items()) == found

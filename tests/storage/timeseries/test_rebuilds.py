@@ -11,7 +11,7 @@ from iotdb_cluster.errors import JobFailed
 from iotdb_cluster.pending import drive
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
-from iotdb_cluster.storage.timeseries.ordering import rebuild as rebuild_job
+from iotdb_cluster.storage.timeseries.ordering import tile_rows
 from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers, may_share_points, rebuilt
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
@@ -180,6 +180,6 @@ def test_a_twin_does_not_serve_without_the_late_points_that_may_overwrite_it():
 
 def test_a_rebuild_that_loses_a_row_fails_its_proof(ordered_pair, monkeypatch):
     own, helper = ordered_pair
-    monkeypatch.setattr(rebuild_job, "regrouped", lambda pieces, size: (rows.slice(1, len(rows)) for rows in pieces))
+    monkeypatch.setattr(tile_rows, "regrouped", lambda pieces, *_: (rows.slice(1, len(rows)) for rows in pieces))
     with pytest.raises(JobFailed, match="points instead of"):
         rebuild(tiles_of(own)[0], own, helper)

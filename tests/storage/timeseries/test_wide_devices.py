@@ -133,13 +133,13 @@ def test_a_sparse_file_is_merged_with_a_wide_one(bench_over):
 
 @pytest.mark.parametrize(
     ("lengths", "row_groups"),
-    [([10] * 25, (10, 10, 5)), ([0] * 20 + [30] * 7, (23, 3, 1)), ([500] * 5, (2, 2, 1))],
+    [([10] * 25, (10, 10, 5)), ([0] * 20 + [30] * 7, (23, 3, 1)), ([90] * 5, (2, 2, 1)), ([101] * 3, (1, 1, 1))],
 )
-def test_long_strings_end_a_row_group_once_it_has_the_least_rows(bench_over, lengths, row_groups):
+def test_long_strings_end_a_row_group_once_it_has_the_least_rows_or_the_most_bytes(bench_over, lengths, row_groups):
     bench = bench_over(group_text_bytes=100, least_group_rows=2)
-    bench.device(DEVICE, event=T)
+    bench.device(DEVICE, event=T, level=D)
     texts = [np.random.default_rng(at).bytes(length) for at, length in enumerate(lengths)]
-    bench.write(tablet(DEVICE, {"event": (T, texts)}, list(range(len(texts)))))
+    bench.write(tablet(DEVICE, {"event": (T, texts), "level": (D, [0.5] * len(texts))}, list(range(len(texts)))))
     bench.flush()
     assert [row_groups] == [index.row_groups for index in bench.indexes]
     assert list(enumerate(texts)) == read_all(bench.store, f"{DEVICE}.event")

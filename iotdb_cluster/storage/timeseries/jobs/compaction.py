@@ -217,11 +217,12 @@ class CompactionJob(Job):
             opened = self._opened_files()
             deletions = self._root.deletions
             if are_wide(files, len(signature), settings):
-                merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
-                return merge.row_groups(signature, row_target, max(1, settings.piece_cells // row_target))
+                former_keys = task.widened.with_former_keys
+                merge = WideMerge(opened, files, deletions, span, select, devices, former_keys, settings)
+                return merge.row_groups(signature, row_target)
             sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
             piece_rows = settings.rows_per_piece_with(len(signature))
-            return regrouped(merged(sources, piece_rows), row_target)
+            return regrouped(merged(sources, piece_rows, settings.held_bytes), row_target, settings)
 
         return write_data_file(self._place.disk, plan, rows)
 

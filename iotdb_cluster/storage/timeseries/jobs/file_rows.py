@@ -1,5 +1,6 @@
 """Reads the rows of data files for a merge: whole row groups, or some columns at a time if the files are wide."""
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -9,6 +10,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.row_sizes import text_bytes
 from iotdb_cluster.storage.columns.series_table import ROW
 from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
@@ -16,6 +18,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.merging import (
     Key,
     UnreadPiece,
+    key_at,
     merged,
     regrouped,
     rows_between,
@@ -120,7 +123,8 @@ class WideMerge:
     """Merges files whose row groups are too large to have several of them in memory. The oldest file comes first.
 
     The times alone decide which rows a new row group gets. Then it is filled with one band of columns after the other.
-    So memory holds the new row group, and one band of each old one that overlaps with it.
+    So memory holds the new row group, and one band of each old one that overlaps with it. A row group whose
+    strings turn out too long for that is halved.
     """
 
     opened: OpenedFiles
@@ -131,18 +135,26 @@ class WideMerge:
     devices: frozenset[str] | None
     with_former_keys: Callable[[Sequence[ColumnKey]], frozenset[ColumnKey]]
     """The stored columns that `select` converts to some columns."""
+    settings: StoreSettings
 
-    def row_groups(self, keys: Sequence[ColumnKey], row_target: int, band_columns: int) -> Iterator[DeviceRows]:
+    def row_groups(self, keys: Sequence[ColumnKey], row_target: int) -> Iterator[DeviceRows]:
         """The merged rows with these columns, about `row_target` at a time."""
+        band_columns = max(1, self.settings.piece_cells // row_target)
         bands = [keys[low : low + band_columns] for low in range(0, len(keys), band_columns)]
-        for first, last in self._borders(row_target):
-            rows = self._row_group(first, last, bands)
-            if len(rows):
+        waiting = deque(self._outlines(row_target))
+        while waiting:
+            outline = waiting.popleft()
+            count = len(outline)
+            rows = self._row_group(key_at(outline, 0), key_at(outline, count - 1), bands)
+            if rows is None:
+                waiting.appendleft(outline.slice(count // 2, count))
+                waiting.appendleft(outline.slice(0, count // 2))
+            elif len(rows):
                 yield rows
             del rows  # frees them before the next ones are read
 
-    def _borders(self, row_target: int) -> list[tuple[Key, Key]]:
-        """The first and the last key of each new row group."""
+    def _outlines(self, row_target: int) -> Iterator[DeviceRows]:
+        """The devices and times of each new row group."""
 
         def select(rows: DeviceRows) -> DeviceRows:
             # A row without any column would not count. Only deletions of whole rows affect this one.
@@ -152,19 +164,26 @@ class WideMerge:
             pieces_of(self.opened, each, self.deletions, self.span, select, self.devices, frozenset())
             for each in self.files
         ]
-        return [
-            ((rows.devices[0], int(rows.times[0])), (rows.devices[-1], int(rows.times[-1])))
-            for rows in regrouped(merged(sources, row_target), row_target)
-        ]
+        return regrouped(merged(sources, row_target), row_target)
 
-    def _row_group(self, first: Key, last: Key, bands: Sequence[Sequence[ColumnKey]]) -> DeviceRows:
+    def _row_group(self, first: Key, last: Key, bands: Sequence[Sequence[ColumnKey]]) -> DeviceRows | None:
+        """The merged rows from a first to a last key. None if they are several, and their strings do not fit."""
         overlapping = [
             (_reader_of(self.opened, source), row_group)
             for source in self.files
             for row_group in _row_groups_with(source, self.span, self.devices)
             if source[1].first_key_of(row_group) <= last and first <= source[1].last_key_of(row_group)
         ]
-        found = [joined([self._read(*each, band, first, last) for each in overlapping]) for band in bands]
+        left_bytes = self.settings.held_bytes // 2
+        found: list[DeviceRows] = []
+        for band in bands:
+            parts: list[DeviceRows] = []
+            for reader, row_group in overlapping:
+                parts.append(self._read(reader, row_group, band, first, last))
+                left_bytes -= text_bytes(parts[-1])
+                if left_bytes < 0 and first < last:
+                    return None
+            found.append(joined(parts))
         for reader, _ in overlapping:
             self.opened.forget(reader.file.directory_path)
         return _side_by_side(found)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.checksums import with_hashed_texts
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
@@ -99,7 +100,10 @@ def related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
 
 
 class _Cursor:
-    """The selected rows of a file that were not taken yet. A row group is read when its first row is due."""
+    """The selected rows of a file that were not taken yet. A row group is read when its first row is due.
+
+    Strings are hashed at once, so that their length adds nothing to what the cursors of all files hold.
+    """
 
     def __init__(self, opened: OpenedFiles, source: Indexed, selection: Selection) -> None:
         file, index = source
@@ -128,7 +132,7 @@ class _Cursor:
         """The rows up to a key, which is not after `last_key`."""
         if bound < self._index.first_key_of(self._row_groups[0]):
             return []
-        rows = self._selected(self._read(self._row_groups[0])) if self._rest is None else self._rest
+        rows = with_hashed_texts(self._selected(self._read(self._row_groups[0]))) if self._rest is None else self._rest
         count = len(rows) if bound == self.last_key else _rows_up_to(rows, bound)
         if count == len(rows):
             self._row_groups.popleft()

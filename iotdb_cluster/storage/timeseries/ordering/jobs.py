@@ -14,7 +14,6 @@ from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, tile_sha
 from iotdb_cluster.storage.timeseries.ordering.loads import device_loads, time_slices
 from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
@@ -95,7 +94,8 @@ class OrderingJob(CompactionJob):
         earlier = [index for file, index in self._inputs if file.is_tile and devices == set(index.devices)]
         group_rows = min([shape.group_rows, *[max(index.row_groups) for index in earlier if len(index.row_groups) > 1]])
         plan = self._next_plan(shape.signature, is_tile=True)
-        return write_data_file(self._place.disk, plan, lambda: regrouped(source.rows_of(shape, span), group_rows))
+        shape = shape._replace(group_rows=group_rows)
+        return write_data_file(self._place.disk, plan, lambda: source.row_groups(shape, span))
 
 
 class SwitchJob(Job):

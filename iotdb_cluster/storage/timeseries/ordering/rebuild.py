@@ -20,7 +20,6 @@ from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, TileSha
 from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DatabaseContent, DataFile, Manifest
-from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
@@ -151,11 +150,11 @@ class _RebuildJob(CompactionJob):
 
     def _write_shape(self, source: TileRows, shape: TileShape, group: int) -> list[Indexed]:
         source.prepare([shape])
-        rows = partial(source.rows_of, shape, (self._damaged.min_time, self._damaged.max_time))
+        rows = partial(source.row_groups, shape, (self._damaged.min_time, self._damaged.max_time))
         plan = self._next_plan(shape.signature, is_tile=False)
         # After the loss of a catalog, the version in a footer counts only among the files of its group.
         plan = replace(plan, origin={**plan.origin, "group": str(group)})
-        written = write_data_file(self._place.disk, plan, lambda: regrouped(rows(), shape.group_rows))
+        written = write_data_file(self._place.disk, plan, rows)
         return [] if written is None else [written]
 
     def _name_of(self, number: int) -> str:

@@ -13,16 +13,13 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, even_runs
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
-from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged, rows_within
+from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged, regrouped, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span
-
-_HELD_PIECES = 16
-"""About so many times `piece_cells` are in memory. With fewer, each input would be decoded more often."""
 
 
 class TileRows:
@@ -43,7 +40,7 @@ class TileRows:
         self._settings = settings
         self._open_files = open_files
         self._check_stop = check_stop
-        self._held_cells = _HELD_PIECES * settings.piece_cells
+        self._held_cells = settings.held_bytes // VALUE_BYTES
         self._held_shapes: list[TileShape] = []
         self._held_rows: list[DeviceRows] | None = None
 
@@ -61,8 +58,11 @@ class TileRows:
             signature = tuple([key for shape in self._held_shapes for key in shape.signature])
             self._held_rows = self._if_fitting(self._merged(first.devices, signature, (LEAST_TIME, GREATEST_TIME)))
 
-    def rows_of(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
-        """For the shape that was prepared last."""
+    def row_groups(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
+        """Return the rows of the shape that was prepared last, by row group."""
+        return regrouped(self._rows_of(shape, span), shape.group_rows, self._settings)
+
+    def _rows_of(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
         if self._held_rows is not None:
             names = frozenset([name for name, _ in shape.signature])
             yield from filter(len, (_of_measurements(rows_within(rows, span), names) for rows in self._held_rows))
@@ -105,7 +105,8 @@ class TileRows:
 
         files = self._files_with(devices, signature)
         # Most inputs follow each other in time, so each step takes the rows of only one.
-        return merged(map(pieces, files), len(files) * self._settings.rows_per_piece_with(len(signature)))
+        row_target = len(files) * self._settings.rows_per_piece_with(len(signature))
+        return merged(map(pieces, files), row_target, self._settings.held_bytes)
 
 
 def _of_measurements(rows: DeviceRows, names: frozenset[str]) -> DeviceRows:

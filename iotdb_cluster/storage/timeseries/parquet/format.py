@@ -169,6 +169,8 @@ class FileIndex:
     hours: HourIndex | None = None
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
+    encoded_bytes: tuple[int, ...] = ()
+    """The size of each row group before compression. It is kept only for a file with strings."""
     doubled: Mapping[tuple[str, DataType], int] = field(default_factory=dict)
     """The positions of the columns that `columns` lacks, because a later one has the same measurement.
 
@@ -179,12 +181,23 @@ class FileIndex:
     def memory_bytes(self) -> int:
         """An estimate for the cache. Most files share their names with others."""
         offsets = 0 if self.hours is None else sum([segment.offsets.nbytes for segment in self.hours.segments])
-        texts = sum(map(len, self.digits)) + sum(map(len, self.fills))
+        texts = sum(map(len, self.digits)) + sum(map(len, self.fills)) + 40 * len(self.encoded_bytes)
         return 3_000 + 12 * len(self.devices) + 16 * self.part_starts.at(len(self.devices)) + offsets + texts
 
     @property
     def is_sparse(self) -> bool:
         return self.form is FileForm.SPARSE
+
+    def text_bytes(self, row_group: int) -> int:
+        """Estimate the decoded size of the strings in a row group. Equal strings may count only once.
+
+        Each cell is taken to need 8 of the encoded bytes. The footer has the size of each column, too, but pyarrow
+        aborts the process if that part of it is invalid.
+        """
+        if not self.encoded_bytes:
+            return 0
+        cells = self.row_groups[row_group] * (len(FIXED_COLUMNS) + (0 if self.is_sparse else len(self.types)))
+        return max(0, self.encoded_bytes[row_group] - 8 * cells)
 
     def text_leaves(self) -> list[int]:
         """The positions among Parquet's columns of those that have the strings of one measurement."""
@@ -382,6 +395,9 @@ def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature |
             index = index.scaled_by(_read_digits(texts[DIGITS_KEY].decode(), index))
         if metadata.num_columns != _leaf_count(index):
             raise MalformedInput(f"{metadata.num_columns} columns instead of {_leaf_count(index)}")
+        if DataType.TEXT in index.types:
+            sizes = [metadata.row_group(at).total_byte_size for at in range(len(row_groups))]
+            index = replace(index, encoded_bytes=tuple(sizes))
         if STATISTICS_KEY in texts:
             index = replace(index, statistics_rows=int(texts[STATISTICS_KEY].partition(b" ")[0]))
         if HOURS_KEY in texts:

@@ -3,99 +3,178 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
-from iotdb_cluster.storage.timeseries.parquet.writer import row_groups
+from iotdb_cluster.storage.columns.row_sizes import copied, memory_bytes, text_bytes
+from iotdb_cluster.storage.timeseries.parquet.writer import row_groups, text_groups
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.spans import Span
 
 Key = tuple[str, int]
 """Device and time, by which rows are sorted."""
 
+_DEFAULTS = StoreSettings()
+
 
 @dataclass(frozen=True, slots=True)
 class UnreadPiece:
-    """Sorted rows that are not read yet. None of them is before `first`, and `read` may return none at all."""
+    """Sorted rows that are not read yet. None of them is before `first`, and `read` may return none at all.
+
+    `read` may be called again, and must then return the same rows.
+    """
 
     first: Key
     read: Callable[[], DeviceRows]
 
 
+class _Head:
+    """Rows of one piece that are in memory. The first `taken` of them are merged already, but never all."""
+
+    def __init__(self, rows: DeviceRows) -> None:
+        self.rows = rows
+        self.taken = 0
+        self.last_key = _last_key(rows)
+
+    @cached_property
+    def size_bytes(self) -> int:
+        return memory_bytes(self.rows)
+
+    @property
+    def left(self) -> int:
+        return len(self.rows) - self.taken
+
+    def key_at(self, row: int) -> Key:
+        """The key of one of the rows that are left."""
+        return key_at(self.rows, self.taken + row)
+
+
 class _Source:
-    """The pieces of one source. `head` has the rows that were read and not yet merged."""
+    """The pieces of one source. Its rows come in this order: `head`, those that were dropped from it, later pieces."""
 
     def __init__(self, pieces: Iterable[UnreadPiece]) -> None:
         self._pieces = iter(pieces)
         self._next = next(self._pieces, None)
-        self.head: DeviceRows | None = None
+        self._present: UnreadPiece | None = None
+        self._dropped_from: Key | None = None
+        """From this key on, the rows of the present piece must be read again."""
+        self.head: _Head | None = None
 
     @property
     def has_ended(self) -> bool:
-        return self.head is None and self._next is None
+        return self.head is None and self._dropped_from is None and self._next is None
 
     @property
     def complete_to(self) -> tuple[Key, bool]:
         """Up to which key its rows were read. An unread piece may begin with this key, so it sorts first."""
         if self.head is not None:
-            return _last_key(self.head), True
+            return self.head.last_key, True
+        if self._dropped_from is not None:
+            return self._dropped_from, False
         assert self._next is not None, "the source has ended"
         return self._next.first, False
 
     def read(self) -> None:
-        assert self._next is not None, "the source has ended"
-        rows = self._next.read()
-        self.head = rows if len(rows) else None
-        self._next = next(self._pieces, None)
+        if self._dropped_from is None:
+            self._present = self._next
+            self._next = next(self._pieces, None)
+        assert self._present is not None, "the source has ended"
+        rows = self._present.read()
+        if self._dropped_from is not None:
+            rows = rows_between(rows, self._dropped_from, _last_key(rows))
+            self._dropped_from = None
+        self.head = _Head(rows) if len(rows) else None
 
     def take(self, bound: Key) -> DeviceRows | None:
         """Remove the rows up to `bound` from `head`."""
         head = self.head
-        count = 0 if head is None else _rows_up_to(head, bound)
-        if head is None or not count:
+        end = 0 if head is None else _rows_up_to(head.rows, bound)
+        if head is None or end <= head.taken:
             return None
-        self.head = head.slice(count, len(head)) if count < len(head) else None
-        return head.slice(0, count)
+        rows = head.rows.slice(head.taken, end)
+        head.taken = end
+        if not head.left:
+            self.head = None
+        return rows
+
+    @property
+    def held_bytes(self) -> int:
+        return 0 if self.head is None else self.head.size_bytes
+
+    def can_shrink(self, due: Key) -> bool:
+        """False for a single row that is due. Without it, two sources could displace each other for ever."""
+        return self.head is not None and (len(self.head.rows) > 1 or self.head.last_key > due)
+
+    def shrink(self) -> None:
+        """Free the rows that are merged already. If there are none, drop the later half of the others."""
+        head = self.head
+        assert head is not None
+        count = head.left if head.taken else head.left // 2
+        if count < head.left:
+            self._dropped_from = head.key_at(count)
+        self.head = _Head(copied(head.rows, head.taken, head.taken + count)) if count else None
 
 
-def merged(sources: Iterable[Iterable[UnreadPiece]], row_target: int) -> Iterator[DeviceRows]:
+def merged(
+    sources: Iterable[Iterable[UnreadPiece]], row_target: int, held_bytes: int = _DEFAULTS.held_bytes
+) -> Iterator[DeviceRows]:
     """Merge sorted sources. If several have a row of a device with one time, the last value of each column counts.
 
-    A piece is read when its rows may be the next ones. So at most one piece of each source is in memory, and of sources
-    that follow each other only one or two in all. About `row_target` rows are joined at a time.
+    A piece is read when its rows may be the next ones. Beside that piece, at most `held_bytes` of all sources stay in
+    memory, or one row of each. Rows that do not fit are read again. About `row_target` rows are joined at a time.
     """
     live = [_Source(source) for source in sources]
     while live := [source for source in live if not source.has_ended]:
         least = min(live, key=lambda source: source.complete_to)
         if least.head is None:
+            _make_room(live, least.complete_to[0], held_bytes)
             least.read()
             continue
         rows = row_target // sum(source.head is not None for source in live)
-        yield _take(live, _key_at(least.head, min(max(1, rows), len(least.head)) - 1))
+        yield _take(live, least.head.key_at(min(max(1, rows), least.head.left) - 1))
+
+
+def _make_room(sources: Sequence[_Source], due: Key, held_bytes: int) -> None:
+    """Shrink the largest heads until all fit."""
+    while sum([source.held_bytes for source in sources]) > held_bytes:
+        candidates = [source for source in sources if source.can_shrink(due)]
+        if not candidates:
+            return
+        max(candidates, key=lambda source: source.held_bytes).shrink()
 
 
 def _take(sources: Sequence[_Source], bound: Key) -> DeviceRows:
-    """Remove the rows up to `bound` from all sources, and join them."""
+    """Remove the rows up to `bound` from all sources, and join them. The result keeps no other rows in memory."""
     parts = [part for source in sources if (part := source.take(bound)) is not None]
-    return parts[0] if len(parts) == 1 else joined(parts)
+    return copied(parts[0], 0, len(parts[0])) if len(parts) == 1 else joined(parts)
 
 
-def regrouped(pieces: Iterable[DeviceRows], row_target: int) -> Iterator[DeviceRows]:
-    """Regroup sorted pieces into pieces of the size of a row group."""
+def regrouped(
+    pieces: Iterable[DeviceRows], row_target: int, settings: StoreSettings = _DEFAULTS
+) -> Iterator[DeviceRows]:
+    """Regroup sorted pieces into pieces of the size of a row group. Long strings end one before `row_target`."""
     waiting: list[DeviceRows] = []
-    count = 0
+    count = size = 0
     for piece in pieces:
         waiting.append(piece)
         count += len(piece)
+        size += text_bytes(piece)
+        has_long_texts = size > settings.most_text_bytes_with(len(piece.columns))
         del piece
-        if count >= 2 * row_target:
+        if count >= 2 * row_target or has_long_texts:
             together = joined(waiting)
             waiting.clear()  # frees them before the rows are written
             *full, (low, high) = row_groups(together.ends, row_target)
+            if has_long_texts:
+                full += [(low + begin, low + end) for begin, end in text_groups(together.slice(low, high), settings)]
+                low, high = full.pop()
             for begin, end in full:
                 yield together.slice(begin, end)
-            # A slice would keep all the rows in memory.
-            waiting, count = [together.where(np.arange(high) >= low)], high - low
+            waiting.append(copied(together, low, high))
+            count = high - low
+            size = text_bytes(waiting[0])
             del together
     if waiting:
         together = joined(waiting)
@@ -110,16 +189,18 @@ def rows_within(rows: DeviceRows, span: Span) -> DeviceRows:
 
 
 def rows_between(rows: DeviceRows, first: Key, last: Key) -> DeviceRows:
-    """The sorted rows from a first to a last key."""
+    """The sorted rows from a first to a last key. They keep no other rows in memory."""
     low, high = _rows_up_to(rows, (first[0], first[1] - 1)), _rows_up_to(rows, last)
-    return rows.slice(low, high) if low < high else rows.where(np.zeros(len(rows), np.bool_))
+    if high - low == len(rows):
+        return rows
+    return copied(rows, low, high) if low < high else rows.where(np.zeros(len(rows), np.bool_))
 
 
 def _last_key(rows: DeviceRows) -> Key:
     return rows.devices[-1], int(rows.times[-1])
 
 
-def _key_at(rows: DeviceRows, row: int) -> Key:
+def key_at(rows: DeviceRows, row: int) -> Key:
     return rows.devices[int(np.searchsorted(rows.ends, row, "right"))], int(rows.times[row])
 
 

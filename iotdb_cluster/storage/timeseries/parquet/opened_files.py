@@ -41,6 +41,13 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
         """The columns at the positions `dictionaries` are read as dictionary arrays."""
         super().__init__(source, metadata=metadata, read_dictionary=dictionaries, page_checksum_verification=True)
         self.memory_bytes = _memory_bytes(self.metadata)
+        self._source = source
+
+    def batches(self, row_group: int, leaves: Sequence[int], rows: int) -> Iterator[Any]:
+        """Read some columns of a row group as tables of so many rows. None of them is a dictionary array."""
+        plain = OpenedFile(self._source, metadata=self.metadata)
+        for batch in plain.reader.iter_batches(rows, [row_group], column_indices=leaves, use_threads=False):
+            yield pa.Table.from_batches([batch])
 
     @cached_property
     def statistics_words(self) -> list[bytes]:

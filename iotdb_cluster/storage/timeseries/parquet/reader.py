@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
+from math import ceil
 from typing import Any
 
 import numpy as np
@@ -14,11 +15,11 @@ from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
 from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, joined_column
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
@@ -145,6 +146,14 @@ SHARED_PARTS = 8
 """Most readers of a row group with so many rows and devices want few of its rows, but must decode all of them.
 
 So the cache keeps its times and decimals compact. It then holds more of them, and readers widen the rows they choose.
+"""
+
+LONG_TEXT_BYTES = 8 << 20
+_BATCHES_MAX = 64
+_BATCH_COLUMNS_MAX = 1_024
+"""A row group with more bytes of strings is decoded in batches. At once, pyarrow would hold four copies of them.
+
+Each column of each batch takes time, so many columns have fewer batches.
 """
 
 VALUE_BYTES = 8
@@ -289,15 +298,27 @@ class FileReader:
         found: SparseColumns | None = self._access.cache.get((self._path, row_group))
         if found is None:
             types, names = [of for _, of in columns_by_type(self.index.types)], tuple(self.index.columns)
-            table = self._read(row_group, [len(FIXED_COLUMNS) + leaf for leaf in range(2 * len(types))])
-            cells = {of: cells_from_arrow(lists, names, of) for of, lists in zip(types, table.columns, strict=True)}
+            cells = self._cells(row_group, types, names)
             if len(names) < len(self.index.keys):
                 places = {name: at for at, name in enumerate(names)}
                 name_of_column = np.array([places[name] for name, _ in self.index.keys], np.int32)
                 cells = {of: replace(own, columns=name_of_column[own.columns]) for of, own in cells.items()}
-            found = SparseColumns(len(table), cells)
+            found = SparseColumns(self.index.row_groups[row_group], cells)
             self._access.cache.put((self._path, row_group), found, found.size_bytes)
         return found
+
+    def _cells(self, row_group: int, types: Sequence[DataType], names: Sequence[str]) -> dict[DataType, Cells]:
+        """Decode the columns of a sparse file."""
+        leaves = [len(FIXED_COLUMNS) + leaf for leaf in range(2 * len(types))]
+        is_long = self._has_long_texts(row_group)
+        parts: dict[DataType, list[Cells]] = {data_type: [] for data_type in types}
+        first_row = 0
+        for table in self._batches(row_group, leaves) if is_long else [self._read(row_group, leaves)]:
+            for data_type, lists in zip(types, table.columns, strict=True):
+                cells = cells_from_arrow(lists, names, data_type)
+                parts[data_type].append(replace(cells, rows=cells.rows + first_row) if first_row else cells)
+            first_row += len(table)
+        return {data_type: _concatenated(own) for data_type, own in parts.items()}
 
     def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
         """Columns of a whole row group, or its times for None. With `keep`, they stay in the cache."""
@@ -332,15 +353,32 @@ class FileReader:
     def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
         """Decode the columns at ascending positions."""
         with self._noticing_damage():
-            if self.index.form is FileForm.SCALED:
-                found = self._unscaled(row_group, positions, is_compact=keep and self._is_kept_compact(row_group))
-            else:
-                arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
-                found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
+            found = self._long_texts(row_group, positions) if self._has_long_texts(row_group) else {}
+            others = [at for at in positions if at not in found]
+            if others and self.index.form is FileForm.SCALED:
+                found |= self._unscaled(row_group, others, is_compact=keep and self._is_kept_compact(row_group))
+            elif others:
+                arrays = zip(others, self._read(row_group, others).columns, strict=True)
+                found |= {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
         if keep:
             for at, column in found.items():
                 self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
         return found
+
+    def _has_long_texts(self, row_group: int) -> bool:
+        return self.index.text_bytes(row_group) > LONG_TEXT_BYTES
+
+    def _long_texts(self, row_group: int, positions: list[int]) -> dict[int, Column]:
+        """Decode those of some columns that have strings, in batches."""
+        keys = {at: self.index.keys[at - len(FIXED_COLUMNS)] for at in positions if self._type_at(at) is DataType.TEXT}
+        if not keys:
+            return {}
+        leaves = [self.index.leaves[at] if self.index.form is FileForm.SCALED else at for at in keys]
+        pieces = []
+        for table in self._batches(row_group, leaves):
+            columns = [column_from_arrow(array, DataType.TEXT) for array in table.columns]
+            pieces.append((dict(zip(keys.values(), columns, strict=True)), 0, len(table)))
+        return {at: Column(*joined_column(pieces, key)) for at, key in keys.items()}
 
     def _unscaled(self, row_group: int, positions: list[int], *, is_compact: bool) -> dict[int, Column]:
         """Decode columns of a scaled file. The field `plain` is read only if `scaled` lacks some rows."""
@@ -385,10 +423,23 @@ class FileReader:
     def _read(self, row_group: int, leaves: list[int]) -> Any:
         with self._parquet() as parquet:
             table = parquet.reader.read_row_group(row_group, column_indices=leaves, use_threads=False)
-            # The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error.
-            if len(table) != self.index.row_groups[row_group]:
-                raise MalformedInput(f"row group {row_group} of {self._path} has only {len(table)} rows")
+            self._check_rows(row_group, len(table))
             return table
+
+    def _batches(self, row_group: int, leaves: list[int]) -> Iterator[Any]:
+        """Like `_read`, with a few rows at a time."""
+        count = min(_BATCHES_MAX, ceil(_BATCH_COLUMNS_MAX / len(leaves)))
+        rows = 0
+        with self._parquet() as parquet:
+            for table in parquet.batches(row_group, leaves, ceil(self.index.row_groups[row_group] / count)):
+                rows += len(table)
+                yield table
+            self._check_rows(row_group, rows)
+
+    def _check_rows(self, row_group: int, rows: int) -> None:
+        """The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error."""
+        if rows != self.index.row_groups[row_group]:
+            raise MalformedInput(f"row group {row_group} of {self._path} has only {rows} rows")
 
     @contextmanager
     def _parquet(self) -> Iterator[Any]:
@@ -430,3 +481,12 @@ class FileReader:
     @property
     def _full_path(self) -> str:
         return f"{self._access.opened.directory}/{self._path}"
+
+
+def _concatenated(parts: Sequence[Cells]) -> Cells:
+    """Join cells with the same names, whose rows follow each other."""
+    if len(parts) == 1:
+        return parts[0]
+    rows = np.concatenate([part.rows for part in parts])
+    columns = np.concatenate([part.columns for part in parts])
+    return Cells(parts[0].names, rows, columns, np.concatenate([part.values for part in parts]))

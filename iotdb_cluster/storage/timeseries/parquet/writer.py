@@ -22,8 +22,9 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
 )
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Ends, joined
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.row_sizes import text_sizes
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.sparse import Cells, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, digits_for, distinct_if_few, split
 from iotdb_cluster.storage.timeseries.parquet.fills import fill_patterns, points_of
@@ -53,8 +54,6 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 TEMPORARY_SUFFIX = ".tmp"
-_GROUP_MAX_BYTES = 64 * 1024 * 1024
-"""The strings of a row group with several rows are never larger."""
 _BUFFER_BYTES = 1024 * 1024
 _NO_PART_ROWS = 1 << 30
 """No part has so many rows. So a sparse file has no statistics, which could outweigh its points."""
@@ -146,6 +145,18 @@ def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
         low = high
 
 
+def text_groups(piece: DeviceRows, thresholds: StoreSettings) -> Iterator[tuple[int, int]]:
+    """Divide a piece into row groups by the size of its strings. Most pieces stay whole."""
+    before = np.append(0, text_sizes(piece).cumsum())
+    sizes = np.array([thresholds.group_text_bytes, thresholds.most_text_bytes_with(len(piece.columns))])
+    low = 0
+    while low < len(piece):
+        wanted, allowed = (before.searchsorted(before[low] + sizes, "right") - 1).tolist()
+        high = max(low + 1, min(allowed, max(wanted, low + thresholds.least_group_rows)))
+        yield low, high
+        low = high
+
+
 def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataFile, FileIndex] | None:
     """Write a file and make it durable. Without rows, write no file and return None.
 
@@ -190,6 +201,7 @@ def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
     for piece in pieces:
         waiting.append(piece)
         size += piece.size_bytes
+        del piece  # frees its rows before the next ones are read
         if size >= SPARSE_GROUP_BYTES:
             yield joined(waiting)
             waiting, size = [], 0
@@ -251,7 +263,7 @@ class _Writer:
                 points, rows = points + piece.points, rows + len(piece)
                 if only_if_dense and is_sparse(points, rows, len(self._plan.signature)):
                     raise _MayBeSparse
-                for low, high in _text_groups(piece, self._plan.thresholds):
+                for low, high in text_groups(piece, self._plan.thresholds):
                     self._write(piece if high - low == len(piece) else piece.slice(low, high))
                 del piece  # frees its rows before the next ones are read
             return None if self._parquet is None else self._finish()
@@ -413,25 +425,6 @@ class _SparseWriter(_Writer):
         cells = dict(cells_of(rows.columns, len(rows))).get(data_type, none)
         places = {name: at for at, (name, of) in enumerate(self._plan.signature) if of is data_type}
         return cells_to_arrow(replace(cells, columns=cells.columns_in(places)), len(rows), data_type, binary=binary)
-
-
-def _text_groups(piece: DeviceRows, thresholds: StoreSettings) -> Iterator[tuple[int, int]]:
-    """Divide a piece into row groups by the size of its strings. Most pieces stay whole."""
-    sizes = np.zeros(len(piece), np.int64)
-    if not isinstance(piece.columns, SparseColumns):
-        for key in piece.columns:
-            if key[1] is DataType.TEXT:
-                sizes += np.fromiter(map(len, piece.columns[key].values), np.int64, len(piece))
-    elif (texts := piece.columns.cells.get(DataType.TEXT)) is not None:
-        np.add.at(sizes, texts.rows, np.fromiter(map(len, texts.values), np.int64, len(texts.rows)))
-    before = np.append(0, sizes.cumsum())
-    low = 0
-    while low < len(piece):
-        limits = before[low] + np.array([thresholds.group_text_bytes, _GROUP_MAX_BYTES])
-        wanted, allowed = (before.searchsorted(limits, "right") - 1).tolist()
-        high = max(low + 1, min(allowed, max(wanted, low + thresholds.least_group_rows)))
-        yield low, high
-        low = high
 
 
 def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:
