@@ -170,6 +170,7 @@ def _import(
             raise job.refusal
         assert session is not None
         done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
+        bar.say(done.account)
     _report(done, bad_rows)
 
 

@@ -33,6 +33,7 @@ def describe(layouts: Sequence[Layout]) -> Iterator[str]:
         lines = [*_form(layout), *_types(layout)]
         details = [*lines, *_preview(layout)] if lines != before else []
         before = lines
+        details += [layout.account] if layout.account else []
         yield printable(f"{layout.file}: {span + devices if layout.rows else 'has no rows'}")
         yield from (printable(f"  {line}") for line in [*details, *(f"note: {note}" for note in layout.notes)])
 

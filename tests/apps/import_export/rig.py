@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, ImportOptions
-from iotdb_cluster.apps.import_export.importer.loader import load
+from iotdb_cluster.apps.import_export.importer.loader import ImportResult, load
 from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.precision import Precision
@@ -34,6 +34,7 @@ class Store:
     layouts: list = field(default_factory=list)
     bad: list = field(default_factory=list)
     """Number and reason of the rows that were set aside."""
+    result: ImportResult | None = None
 
     def insert_table(self, table: pa.Table, *, device: str, time: str) -> int:
         count = 0
@@ -78,6 +79,7 @@ def imported(*paths: Path, zone="UTC", store=None, bad_rows=None, unpacked_max_b
     ) as job:
         store.layouts = job.layouts
         done = load(job, store, bad_rows=bad_rows)
+    store.result = done
     assert sum(map(len, store.points.values())) - before == done.points
     if bad_rows:
         with bad_rows.open(errors="surrogateescape", newline="") as file:

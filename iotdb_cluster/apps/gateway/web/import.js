@@ -133,10 +133,11 @@ class FileImport {
   }
 }
 
-function previewOf({ file, format, rows, devices, first, last, notes, preview }, isNamed, form) {
+function previewOf({ file, format, rows, devices, first, last, account, notes, preview }, isNamed, form) {
   const facts = [isNamed && file, format, counted(rows, "row"), devices > 1 && counted(devices, "device"), first && `${first} to ${last}`];
   return [
     h("h3", {}, "As it will be stored ", h("small", {}, facts.filter(Boolean).join(" · "))),
+    account && h("p", {}, account),
     ...notes.map((note) => h("p", { class: "note" }, form.explain(note))),
     preview.columns && h("div", { class: "rows", tabIndex: 0 }, h("table", {},
       h("thead", {}, h("tr", {}, preview.columns.map((name) => heading(name)))),
@@ -144,11 +145,12 @@ function previewOf({ file, format, rows, devices, first, last, notes, preview },
   ].filter(Boolean);
 }
 
-function resultOf({ points, bad, first_bad: firstBad, expired, unit_note: unitNote }, layout, form) {
+function resultOf({ points, bad, first_bad: firstBad, expired, unit_note: unitNote, account }, layout, form) {
   const series = (layout.preview.columns ?? []).filter((name) => name.startsWith("root.")).slice(0, SERIES_SHOWN);
   const left = bad ? [`Left out: ${counted(bad, "row")}, such as ${firstBad}`] : [];
   return [
     h("p", { class: "card fine", role: "status" }, `${counted(points, "point")} imported. `, h("a", { href: address("data", [...series.map((path) => ["series", path]), ["below", !series.length && (layout.below || layout.prefix)]]) }, "Show the chart")),
+    h("p", {}, account),
     ...[...left, ...expired, unitNote].filter(Boolean).map((text) => h("p", { class: "note" }, form.explain(text))),
   ];
 }

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
 
+from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages import wording
 from iotdb_cluster.types.schema import DataType, LogicalType
@@ -112,6 +113,12 @@ class Layout(ImportOptions):
     """The cells of the row of units, by the position of their column."""
     has_only_clock: bool = False
     """The time column has times of day, and `start_time` has the date of the first one."""
+    emptied_lines: int = 0
+    """The number of lines that `skip_lines` leaves out."""
+    lines: dict[Fate, int] = field(default_factory=dict)
+    """The number of lines with each fate, unless the cluster refuses some."""
+    account: str = ""
+    """The same in words."""
     rows: int = 0
     first: str = ""
     """The earliest time."""

@@ -13,6 +13,7 @@ from typing import IO, TypeAlias
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates, account_of
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob, Plan, Progress
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, printable
 from iotdb_cluster.apps.import_export.importer.line_file import LineFile, Piece
@@ -56,6 +57,10 @@ class ImportResult:
     """The number and the reason of the first bad row. The cluster may refuse lines of line protocol."""
     unit_note: str = ""
     """Why the units of the files were not stored. The points are written all the same."""
+    lines: dict[Fate, int] = field(default_factory=dict)
+    """The number of lines with each fate."""
+    account: str = ""
+    """The same in words."""
 
 
 class StateFile:
@@ -143,7 +148,12 @@ def load(
             f"not written: {counted(count, 'row')}, from {first} to {last}. {reason}; then import the file again"
         )
     replaced = _replaced(job.plan, state.expired, job.directory) + job.repeated_in_lines
-    return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first, unit_note)
+    lines: Fates = sum((Counter(layout.lines) for layout in job.layouts), Counter())
+    expired_rows = sum(count for count, _, _ in state.expired.values())
+    lines.update({Fate.STORED: -expired_rows, Fate.REFUSED: expired_rows})
+    unit = "row" if all(each.reader.table.unit == "row" for each in job.plan.surveys) else "line"
+    account = "" if job.line_files else account_of(lines, unit, "stored")
+    return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first, unit_note, dict(lines), account)
 
 
 def _parts(

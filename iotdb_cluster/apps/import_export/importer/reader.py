@@ -1,5 +1,6 @@
 """Reads the rows of a table as its layout says: their times, their devices, and their values."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
@@ -20,8 +21,10 @@ from iotdb_cluster.apps.import_export.importer.cells.values import (
     values_of,
 )
 from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
+from iotdb_cluster.apps.import_export.importer.sources.other_lines import OtherLines, TextTable
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
@@ -89,8 +92,8 @@ class Reader:
         self.keys: list[Key] = [] if self.columns.devices or self.columns.series else [Key()]
         self.readings: dict[ValueColumn, Readings] = {}
         self.times = time_reader(layout, zone_of(layout.time_zone), precision, is_descending=is_descending)
-        self.fillers = 0
-        """The number of comments and repeated headings in the last pass."""
+        self.fates: Fates = Counter()
+        """What has become of the lines in the last whole pass."""
         self._key_places: dict[Key, int] = {}
         self._named: dict[str, int | str] = {}
         """By the cells that name a device: the position of its key, or why there is none."""
@@ -101,18 +104,21 @@ class Reader:
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
         """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""
         self.times.rewind()
-        self.fillers = 0
+        header = self.table.header if isinstance(self.table, TextTable) else None
+        fates = Counter(header.fates if header else ())
+        other_lines = OtherLines(header, self.layout) if header else None
+        unread: list[tuple[int, Sequence[str], str]] = []
 
-        def report(number: int, cells: Sequence[str], reason: str) -> None:
-            if self.table.is_filler(cells):
-                self.fillers += any(cell.strip() for cell in cells)
-            elif on_bad is not None:
-                on_bad(number, cells, reason)
-            else:
-                where = f"{self.layout.file}, {self.table.unit} {number}{',' if reason.startswith('column') else ':'}"
-                raise UnreadableRow(f"{where} {reason}")
+        def judge_unread() -> None:
+            # In file order, another header is noticed before the rows that it makes unreadable.
+            for number, cells, reason in sorted(unread, key=lambda record: record[0]):
+                fate = other_lines.fate_of(number, cells) if other_lines else self._fate_without_header(cells)
+                fates[fate] += 1
+                if fate is Fate.REFUSED:
+                    (on_bad or self._refuse)(number, cells, reason)
+            unread.clear()
 
-        for batch in self.table.batches(report):
+        for batch in self.table.batches(lambda *record: unread.append(record)):
             faults: dict[int, str] = {}
             keys = self._keys(batch, faults)
             times = self._times(batch, keys, faults)
@@ -124,11 +130,25 @@ class Reader:
                 advice = f"column {place + 1} has a value but no name; pass --names or {self.layout.skipping(place)}"
                 faults = dict.fromkeys(np.flatnonzero(mask_of(filled)).tolist(), advice) | faults
             values = [each for column in self.readings for each in self._values(column, batch, keys, faults)]
-            for row in sorted(faults):
-                report(*batch.record(row), faults[row])
+            unread.extend((*batch.record(row), reason) for row, reason in faults.items())
+            judge_unread()
+            fates.update(batch.fates)
+            fates[Fate.STORED] += len(times) - len(faults)
             rows = Rows(batch, np.arange(len(times)), times, keys, values)
             if len(faults) < len(times):
                 yield rows.take(np.delete(rows.places, list(faults))) if faults else rows
+        judge_unread()
+        if other_lines:
+            other_lines.finish(fates.total())
+        self.fates = fates
+
+    @staticmethod
+    def _fate_without_header(cells: Sequence[str]) -> Fate:
+        return Fate.REFUSED if any(cells) else Fate.BLANK
+
+    def _refuse(self, number: int, cells: Sequence[str], reason: str) -> None:
+        where = f"{self.layout.file}, {self.table.unit} {number}{',' if reason.startswith('column') else ':'}"
+        raise UnreadableRow(f"{where} {reason}")
 
     def _keys(self, batch: Batch, faults: dict[int, str]) -> NDArray[np.intp]:
         """The key of each row; -1 for a row that has none."""

@@ -11,6 +11,7 @@ from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import Reading
 from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.fates import account_of, with_excluded
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.plausibility import example_of
@@ -43,8 +44,8 @@ def summarise(survey: Survey) -> Layout:
             layout.decimal = ","
     layout.decimal = layout.decimal or "."
     layout.notes += zone_notes(layout)
-    if reader.fillers:
-        layout.notes.append(f"left out: {counted(reader.fillers, 'line')} with a comment, a title or headings")
+    layout.lines = with_excluded(reader.fates, layout.emptied_lines)
+    layout.account = account_of(layout.lines, reader.table.unit, "to store")
     if reader.times.hours.is_guessed:
         earlier = "second" if reader.times.hours.is_descending else "first"
         layout.notes.append(

@@ -3,6 +3,7 @@
 import codecs
 import csv
 import io
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -12,10 +13,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv
 
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.header import Header
 from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
+from iotdb_cluster.apps.import_export.importer.sources.text_file import line_count
 from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
@@ -39,14 +42,13 @@ class CsvTable:
         self.declared = declared
         self._path = path
         self._header = header
+        self.header = header if header.data_line == layout.data_line else None
+        """JSON has a header only in its copy as CSV."""
         self._headings = layout.headings
         self._layout = layout
         self._has_quotes = layout.has_quotes
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
         self._first_number = layout.data_line
-
-    def is_filler(self, cells: Sequence[str]) -> bool:
-        return self._header.is_filler(cells)
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
         with self._path.open("rb") as file:
@@ -69,17 +71,26 @@ class CsvTable:
                     on_bad(line, [piece.decode(errors="replace").rstrip("\r\n")], NO_END)
                 elif piece:
                     yield self._batch(piece, line, file.tell() - len(data), on_bad)
-                line += piece.count(b"\n")
+                line += line_count(piece)
 
     def _batch(self, piece: bytes, line: int, done: int, on_bad: BadRow) -> Batch:
         records = cache(lambda: list(self._records(piece, line, ignore_row)))
         columns = self._regular_columns(piece)
+        bad: list[Sequence[str]] = []
+
+        def report(number: int, cells: Sequence[str], reason: str) -> None:
+            bad.append(cells)
+            on_bad(number, cells, reason)
+
         if columns is None:
-            good = [cells for _, cells in self._records(piece, line, on_bad)]
+            good = [cells for _, cells in self._records(piece, line, report)]
             columns = [pa.array([row[at] or None for row in good], pa.string()) for at in range(len(self._headings))]
+        fates = _lines_without_record(piece, columns, bad)
+        if self.unit != "line":
+            del fates[Fate.CONTINUED]
         if self._header.is_padded:
             columns = [pc.if_else(pc.equal(each, ""), None, each) for each in map(pc.utf8_trim_whitespace, columns)]
-        return Batch(columns, done, lambda row: records()[row])
+        return Batch(columns, done, lambda row: records()[row], fates)
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
         """The fast way to read a piece. None if one of its records is unusual."""
@@ -167,6 +178,18 @@ class CsvTable:
             if not is_exhausted:
                 whole = taken
         return whole
+
+
+def _lines_without_record(piece: bytes, columns: Sequence[pa.Array], bad: Sequence[Sequence[str]]) -> Fates:
+    """Count the lines of a piece that begin neither one of its rows nor one of its bad records."""
+    others = line_count(piece) - len(columns[0]) - len(bad)
+    if others <= 0:
+        return Counter()
+    continued = 0
+    if b'"' in piece:
+        continued += sum(pc.sum(pc.count_substring(column, "\n"), min_count=0).as_py() for column in columns)
+        continued += sum(cell.count("\n") for cells in bad for cell in cells)
+    return Counter({Fate.CONTINUED: continued, Fate.BLANK: others - continued})
 
 
 def _is_text(cell: str) -> bool:

@@ -1,30 +1,31 @@
 """Finds the separator and the line of headings of a text file, by the content of its first lines."""
 
-import csv
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, Layout, shown
-from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
+from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
+    COLUMNS_MAX,
+    COMMENT,
+    DATA,
+    DATE,
+    NUMBER,
+    SEPARATORS,
+    Line,
+    TooWide,
+    data_count,
+    lines_of,
+    mentions_time,
+    trimmed,
+)
+from iotdb_cluster.apps.import_export.importer.sources.rows_above import first_row_above
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.messages.wording import counted
 
-SEPARATORS = ",;\t|"
-COLUMNS_MAX = 100_000
-
-_DATE = re.compile(
-    r"\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}(?![.\d])[^;|\t]*|(?:[^;|\t]{5,20}[ T])?\d\d?:\d\d(?:,?[^,;|\t]++)*+"
-)
-"""Loose on purpose: a row with a wrong date is a row of data, too."""
-_NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
-_DATA = re.compile(r"^[-+]?[.,]?\d|[ T]\d\d?:\d\d")
 _UNIT = re.compile(r"\[.*\]|\(.*\)|°.?|%.{0,3}|\w{1,3}/\w{1,2}")
-_COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
-"""Error values of spreadsheets begin with `#`, too."""
-_SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
 _FULL_DATE = re.compile(r"(?<![\d.])(?:\d{4}[-./]\d\d?[-./]\d\d?|\d\d?[-./]\d\d?[-./]\d{4})(?!\d)")
 _TIME_OF_DAY = re.compile(r"(?<![\d:+-])\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AP]M)?(?: ?(?:Z|UTC|[-+]\d\d:?\d\d))?")
 _ZONE_LABEL = re.compile(r"[#/* ]*(?:time[ _-]?zone|zeitzone|tz)\b[ :=]*(?P<value>.*)", re.IGNORECASE)
@@ -34,24 +35,8 @@ _SHORT_TIME_NAME = re.compile(
     r"[#/ ]*(?:t|ts|utc|yy+(?:\W?mm\W?dd\w*)?|yr|year|jahr|day|doy|(?:observation )?period|interval)(?:[\W_].*)?",
     re.IGNORECASE,
 )
-_HEADING_CHARACTERS_MAX = 40
-"""A longer cell that mentions the time is a sentence."""
 _UNIT_LINES_MAX = 20
 _DATES_ABOVE_MAX = 4
-
-
-class _TooWide(Exception):
-    """A line has more than `COLUMNS_MAX` cells."""
-
-
-class Line(NamedTuple):
-    """A record that is not empty."""
-
-    number: int
-    cells: list[str]
-    """Without surrounding blanks."""
-    last_number: int
-    is_padded: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,23 +49,65 @@ class Header:
     is_padded: bool = False
     """Blanks follow the separators, so they are no part of the cells."""
     has_comments: bool = True
-    above: frozenset[tuple[str, ...]] = field(default_factory=frozenset)
-    """The lines above the data. Loggers write them again after a restart."""
+    above: Mapping[tuple[str, ...], Fate] = field(default_factory=dict)
+    """The cells of the lines above the data. Loggers write them again after a restart."""
+    fates: Fates = field(default_factory=Counter)
+    """The numbers of those lines."""
+    first_row: Sequence[str] = ()
+    anchor: int = 0
+    """The column in which the rows have a date, or else a number."""
     descriptions: Sequence[Sequence[str]] = ()
     """The lines between the headings and the data, which have units, types or serial numbers."""
     is_too_wide: bool = False
     """The separator gives a line more than `COLUMNS_MAX` cells, so nothing was looked for."""
 
-    def is_filler(self, cells: Sequence[str]) -> bool:
-        """True for an empty line, a comment, a title, or a line of the header."""
-        found = _trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in cells])
-        if not found or found in self.above or (self.has_comments and _COMMENT.match(found[0])):
-            return True
-        return len(found) == 1 and not _DATA.match(found[0]) and not _SEPARATED_NUMBER.search(found[0])
-
 
 def find_header(head: Sequence[str], layout: Layout) -> Header:
-    """Find the header among the first lines; raises `ValueRefused` if the columns have no names."""
+    """Find the first header among the first lines; raises `ValueRefused` if some rows have no names above them."""
+    header = _likeliest_header(head, layout)
+    while row := _row_above(head, header, layout):
+        if layout.header_line:
+            layout.notes.append(f"line {row} looks like a row, but --header-line leaves it out")
+            break
+        header = _earlier_header(head, header, row, layout)
+    return header
+
+
+def _row_above(head: Sequence[str], header: Header, layout: Layout) -> int:
+    """The first line that this header would leave out although it reads as a row; 0 for none."""
+    return first_row_above(
+        head[: header.data_line - 1],
+        header.separator,
+        header.headings,
+        header.first_row,
+        header.anchor,
+        quotes=layout.has_quotes,
+    )
+
+
+def _earlier_header(head: Sequence[str], later: Header, row: int, layout: Layout) -> Header:
+    """Find the header of a row that stands above the likeliest table, as in a file that was joined from two."""
+    if later.line > row and head[later.line - 1] in head[: row - 1]:
+        first_names = head.index(head[later.line - 1]) + 1
+        _, header = _guess(head, later.separator, replace(layout, header_line=first_names))
+        if header.data_line <= row:
+            return header
+    end = (later.line if later.line > row else later.data_line) - 1
+    refusal = ValueRefused(
+        f"{layout.file}, line {row}: looks like a row, but stands above the table that begins in line {end + 1}. "
+        f"If it has the same columns, pass their --names; to leave out all lines above the table, pass "
+        f"--skip-lines {end}. Nothing was written"
+    )
+    try:
+        header = _likeliest_header(head[:end], layout)
+    except ValueRefused as error:
+        raise refusal from error
+    if header.data_line >= later.data_line:
+        raise refusal
+    return header
+
+
+def _likeliest_header(head: Sequence[str], layout: Layout) -> Header:
     declared = re.fullmatch(r'"?sep=(.)"?\s*', head[0]) if head else None
     given = layout.separator or (declared[1] if declared and declared[1] in SEPARATORS else "")
     guesses = [_guess(head, separator, layout) for separator in given or ("," if layout.form == TOOL else SEPARATORS)]
@@ -108,14 +135,14 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
 
 def _has_rows_with_blanks(head: Sequence[str]) -> bool:
     """True if only blanks separate the values of the rows, whatever separates the names above them."""
-    rows = [line for line in head if _DATA.match(line.lstrip())]
+    rows = [line for line in head if DATA.match(line.lstrip())]
     # A date and a time alone are two cells, too.
     return bool(rows) and all(len(row.split()) > 2 and not set(row) & set(SEPARATORS) for row in rows)
 
 
 def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
     """A remark for a file whose first line looks like names, but for another number of columns."""
-    above = list(_lines(head[: header.data_line - 1], header.separator, quotes=layout.has_quotes))
+    above = list(lines_of(head[: header.data_line - 1], header.separator, quotes=layout.has_quotes))
     if len(above) != 1 or len(above[0].cells) == len(header.headings):
         return ""
     return f"; line {above[0].number} has {counted(len(above[0].cells), 'cell')}"
@@ -151,20 +178,20 @@ def zone_above(lines: Sequence[str]) -> str:
 def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[int, ...], Header]:
     """The header if this is the separator, and a score for that."""
     try:
-        lines = list(_lines(head, separator, quotes=layout.has_quotes))
-    except _TooWide:
+        lines = list(lines_of(head, separator, quotes=layout.has_quotes))
+    except TooWide:
         return (), Header(separator, is_too_wide=True)
     anchor, rows = _data_rows([line for line in lines if line.number > layout.header_line])
     width = _usual_width(rows)
     candidates = _possible_names(lines, rows, anchor, separator)
     rows = [row for row in rows if len(row.cells) == width]
-    used = max((len(_trimmed(row.cells)) for row in rows), default=0)
+    used = max((len(trimmed(row.cells)) for row in rows), default=0)
     if layout.header_line:
         names = next((line for line in lines if line.number == layout.header_line), None)
     elif rows:
         # A line about the file may have a date, too, but it has fewer numbers than the rows.
-        fewest = min(_data_count(row.cells) for row in rows[len(rows) // 2 :])
-        firsts = [row for row in rows if _data_count(row.cells) >= fewest][:_DATES_ABOVE_MAX]
+        fewest = min(data_count(row.cells) for row in rows[len(rows) // 2 :])
+        firsts = [row for row in rows if data_count(row.cells) >= fewest][:_DATES_ABOVE_MAX]
         found = (
             _names_among([line for line in candidates if line.number < row.number], anchor, used, width)
             for row in firsts
@@ -184,40 +211,39 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
     headings = [re.sub(r"^#\s+", "", names.cells[0]), *names.cells[1:]] if names else [""] * width
     if separator == " ":
         headings = [heading.rstrip(SEPARATORS) for heading in headings]
-    fits = names is not None and len(_trimmed(headings)) <= (width or len(headings)) and len(headings) >= used
+    fits = names is not None and len(trimmed(headings)) <= (width or len(headings)) and len(headings) >= used
     if fits and width:
         headings = [*headings, *[""] * width][:width]
+    above = [(line, _fate_above(line, names)) for line in lines if line.number < data_line]
+    fates = Counter(fate for line, fate in above for _ in range(line.number, line.last_number + 1))
+    fates[Fate.BLANK] = data_line - 1 - fates.total()
     header = Header(
         separator,
         names.number if names else 0,
         headings,
         data_line,
         is_padded=names is not None and names.is_padded,
-        has_comments=not any(_COMMENT.match(row.cells[0]) for row in rows[:1] if anchor),
-        above=frozenset(_trimmed(line.cells) for line in lines if line.number < data_line),
+        has_comments=not any(COMMENT.match(row.cells[0]) for row in rows[:1] if anchor),
+        above={trimmed(line.cells): fate for line, fate in above},
+        fates=fates,
+        first_row=rows[0].cells if rows else (),
+        anchor=anchor,
         descriptions=descriptions,
     )
-    clean = sum(bool(_NUMBER.fullmatch(cell) or _DATE.fullmatch(cell)) for row in rows[:20] for cell in row.cells)
+    clean = sum(bool(NUMBER.fullmatch(cell) or DATE.fullmatch(cell)) for row in rows[:20] for cell in row.cells)
     return (len(headings) > 1, bool(fits and clean), clean, fits, len(headings)), header
 
 
-def _lines(head: Sequence[str], separator: str, *, quotes: bool) -> Iterator[Line]:
-    texts = [" ".join(line.split()) for line in head] if separator == " " else head
-    reader = csv.reader(texts, delimiter=separator, quotechar='"' if quotes else None, skipinitialspace=True)
-    number = 1
-    for cells in reader:
-        if len(cells) > COLUMNS_MAX:
-            raise _TooWide
-        if any(cell.strip() for cell in cells):
-            is_padded = texts[number - 1].count(f"{separator} ") >= len(cells) - 1 > 0
-            yield Line(number, [cell.strip() for cell in cells], reader.line_num, is_padded)
-        number = reader.line_num + 1
+def _fate_above(line: Line, names: Line | None) -> Fate:
+    if names is not None and line.number >= names.number:
+        return Fate.HEADER
+    return Fate.COMMENT if COMMENT.match(line.cells[0]) else Fate.PREAMBLE
 
 
 def _data_rows(lines: Sequence[Line]) -> tuple[int, list[Line]]:
     """The column that most often has a date, or else a number, and the lines that have one there."""
-    date_column, dated = _fullest_column(lines, _DATE)
-    number_column, numbered = _fullest_column(lines, _NUMBER)
+    date_column, dated = _fullest_column(lines, DATE)
+    number_column, numbered = _fullest_column(lines, NUMBER)
     # A short table of numbers may follow settings such as `Date,2024-03-14`, which are narrower.
     is_below_settings = (
         len(numbered) >= len(dated) > 0
@@ -249,16 +275,16 @@ def _usual_width(rows: Sequence[Line]) -> int:
 def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, separator: str) -> list[Line]:
     """The lines that could be headings: some later row has a cell for each, and they are no remark about the file."""
     # For each shape of the rows, as the cells up to the last value and all cells: the last line that has it.
-    last_lines = {(len(_trimmed(row.cells)), len(row.cells)): row.number for row in rows}
+    last_lines = {(len(trimmed(row.cells)), len(row.cells)): row.number for row in rows}
     # Rows of one cell are cut off or have another separator. Their own message says more than one about names.
     are_rows_undivided = all(len(row.cells) == 1 for row in rows)
     found = []
     for line in lines:
-        if len(line.cells) < 2 or _data_count(line.cells[anchor : anchor + 1]):
+        if len(line.cells) < 2 or data_count(line.cells[anchor : anchor + 1]):
             continue
         if separator == " " and line.cells[0] == "#" and len(line.cells) > 2:
             line = line._replace(cells=[f"# {line.cells[1]}", *line.cells[2:]])
-        named = len(_trimmed(line.cells))
+        named = len(trimmed(line.cells))
         fits = any(
             named <= width and used <= len(line.cells) and line.number < last
             for (used, width), last in last_lines.items()
@@ -274,25 +300,21 @@ def _is_remark(cells: Sequence[str], separator: str) -> bool:
         return True
     if separator == " " and any(cell.startswith("=") or cell == ":" for cell in cells[1:]):
         return True
-    if cells[0].endswith(":") and not cells[1].endswith(":") and not _mentions_time(cells[0]):
+    if cells[0].endswith(":") and not cells[1].endswith(":") and not mentions_time(cells[0]):
         return True
     # Many programs write the names as a comment, and then one of them is that of the time. `#` alone heads row numbers.
-    is_comment = cells[0] != "#" and _COMMENT.match(cells[0]) is not None
-    return is_comment and not any(_mentions_time(cell) or _SHORT_TIME_NAME.fullmatch(cell) for cell in cells)
-
-
-def _mentions_time(cell: str) -> bool:
-    return len(cell) < _HEADING_CHARACTERS_MAX and TIME_WORD.search(cell) is not None
+    is_comment = cells[0] != "#" and COMMENT.match(cells[0]) is not None
+    return is_comment and not any(mentions_time(cell) or _SHORT_TIME_NAME.fullmatch(cell) for cell in cells)
 
 
 def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> Line | None:
     """The line that is most like headings for rows of `width` cells, of which the first `used` have values."""
 
     def score(line: Line) -> tuple[int, ...]:
-        words = {cell for cell in line.cells if cell and not _DATA.search(cell)}
-        fits = len(_trimmed(line.cells)) <= width and len(line.cells) >= used
-        has_time = any(map(_mentions_time, line.cells[anchor : anchor + 1]))
-        is_full = 2 * sum(map(bool, line.cells)) >= used and len(_trimmed(line.cells)) > 1
+        words = {cell for cell in line.cells if cell and not DATA.search(cell)}
+        fits = len(trimmed(line.cells)) <= width and len(line.cells) >= used
+        has_time = any(map(mentions_time, line.cells[anchor : anchor + 1]))
+        is_full = 2 * sum(map(bool, line.cells)) >= used and len(trimmed(line.cells)) > 1
         is_varied = 4 * len(set(line.cells) - {""}) >= 3 * sum(map(bool, line.cells))
         return fits, is_full, is_varied, has_time, not any(map(_UNIT.fullmatch, line.cells)), len(words), line.number
 
@@ -301,19 +323,10 @@ def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> L
 
 def _describes_columns(cells: Sequence[str], first_row: Sequence[str], anchor: int) -> bool:
     """True for a line below the headings with units, types or serial numbers."""
-    if _data_count(cells[anchor : anchor + 1]):
+    if data_count(cells[anchor : anchor + 1]):
         return False
     # `S/N,,812345,812345` has mostly numbers, but no time, and a label where the rows have their number.
-    has_label = cells[0] != "" and not _data_count(cells[:1]) and first_row[0].isdecimal()
+    has_label = cells[0] != "" and not data_count(cells[:1]) and first_row[0].isdecimal()
     if has_label and not any(cells[anchor : anchor + 1]):
         return True
-    return 2 * _data_count(cells) < sum(map(bool, cells))
-
-
-def _data_count(cells: Sequence[str]) -> int:
-    return sum(_DATA.search(cell) is not None for cell in cells)
-
-
-def _trimmed(cells: Sequence[str]) -> tuple[str, ...]:
-    """The cells without the empty ones at the end."""
-    return tuple(cells[: max((place + 1 for place, cell in enumerate(cells) if cell), default=0)])
+    return 2 * data_count(cells) < sum(map(bool, cells))

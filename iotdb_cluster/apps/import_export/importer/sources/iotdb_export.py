@@ -117,11 +117,9 @@ class IotdbTable:
         self._cells = cells
         self.size = cells.size
         self.unit = cells.unit
+        self.header = cells.header
         untyped = [at for at, heading in enumerate(headings) if at and heading != "Device" and not has_type(heading)]
         self.declared: Mapping[int, str] = self._types_of(untyped) if untyped else {}
-
-    def is_filler(self, cells: Sequence[str]) -> bool:
-        return self._cells.is_filler(cells)
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
         def report(number: int, cells: Sequence[str], reason: str) -> None:

@@ -1,6 +1,7 @@
 """Opens a file as the table that its content calls for, and fills in that part of its layout."""
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +10,7 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.guard import unguarded
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
@@ -94,7 +96,7 @@ def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings
     if has_iotdb_headings and layout.header_line <= 1:
         # Nothing is guessed. A DATE column would look like the time, and the rows above its first date like units.
         names = [name.strip() for name in head[0].split(",")]
-        header = Header(",", 1, names, 2, above=frozenset({tuple(names)}))
+        header = Header(",", 1, names, 2, fates=Counter([Fate.HEADER]))
         layout.time_columns = layout.time_columns or ["#1"]
     else:
         header = find_header(head, layout)

@@ -1,11 +1,13 @@
 """The interface of all sources: named columns, read in batches as often as needed."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
 import pyarrow as pa
 
+from iotdb_cluster.apps.import_export.importer.fates import Fates
 from iotdb_cluster.errors import ValueRefused
 
 BadRow: TypeAlias = Callable[[int, Sequence[str], str], None]
@@ -32,6 +34,8 @@ class Batch:
     """How much of the table is read, in the unit of `Table.size`."""
     record: Callable[[int], tuple[int, Sequence[str]]]
     """The number in the file and the cells of a row. It is slow, and meant for messages."""
+    fates: Fates = field(default_factory=Counter)
+    """The lines that begin no record: empty ones, and those inside a string."""
 
 
 class Table(Protocol):
@@ -44,9 +48,6 @@ class Table(Protocol):
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
         """All rows in file order. Those that cannot be split into the columns go to `on_bad`."""
-
-    def is_filler(self, cells: Sequence[str]) -> bool:
-        """True if an unreadable row is no data at all, such as a comment or the headings once more."""
 
 
 def ignore_row(number: int, cells: Sequence[str], reason: str) -> None:

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from itertools import chain, count
 from pathlib import Path
 
+import numpy as np
+
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool, chunks_of
 from iotdb_cluster.errors import ValueRefused
@@ -41,7 +43,13 @@ def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
         path = _with_unpadded_header(path, spool)
     if _has_inner_marks(path):
         path = rewritten(path, spool, lambda lines: _STRING_OR_LEADING_MARK.sub(rb"\1", lines))
-    return _without_lines(path, layout.skip_lines, spool) if layout.skip_lines else path
+    return _without_lines(path, layout, spool) if layout.skip_lines else path
+
+
+def line_count(text: bytes) -> int:
+    """Count the lines. The last one need not end with a line feed."""
+    ends = int(np.count_nonzero(np.frombuffer(text, np.uint8) == ord("\n")))
+    return ends + (text[-1:] not in b"\n")
 
 
 def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Path:
@@ -113,8 +121,9 @@ def _decoded(path: Path, layout: Layout) -> Iterator[bytes]:
             raise ValueRefused(f"{layout.file}: is not {layout.encoding}; pass its --encoding") from error
 
 
-def _without_lines(path: Path, lines: str, spool: Spool) -> Path:
+def _without_lines(path: Path, layout: Layout, spool: Spool) -> Path:
     """A copy in which these lines are empty. The others keep their numbers."""
+    lines = layout.skip_lines
     skipped = []
     for part in lines.split(","):
         found = _LINE_RANGE.fullmatch(part)
@@ -127,6 +136,8 @@ def _without_lines(path: Path, lines: str, spool: Spool) -> Path:
 
     def emptied(chunk: bytes) -> bytes:
         numbered = zip(chunk.splitlines(keepends=True), numbers, strict=False)
-        return b"".join(b"\n" if any(number in each for each in skipped) else line for line, number in numbered)
+        kept = [None if any(number in each for each in skipped) else line for line, number in numbered]
+        layout.emptied_lines += kept.count(None)
+        return b"".join(line or b"\n" for line in kept)
 
     return rewritten(path, spool, emptied)

@@ -1,0 +1,63 @@
+"""Splits single lines into cells, and tells what a cell looks like before the layout of its file is known."""
+
+import csv
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
+
+SEPARATORS = ",;\t|"
+COLUMNS_MAX = 100_000
+
+DATE = re.compile(
+    r"\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}(?![.\d])[^;|\t]*|(?:[^;|\t]{5,20}[ T])?\d\d?:\d\d(?:,?[^,;|\t]++)*+"
+)
+"""Loose on purpose: a row with a wrong date is a row of data, too."""
+NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
+DATA = re.compile(r"^[-+]?[.,]?\d|[ T]\d\d?:\d\d")
+COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
+"""Error values of spreadsheets begin with `#`, too."""
+SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
+_HEADING_CHARACTERS_MAX = 40
+"""A longer cell that mentions the time is a sentence."""
+
+
+class TooWide(Exception):
+    """A line has more than `COLUMNS_MAX` cells."""
+
+
+class Line(NamedTuple):
+    """A record that is not empty."""
+
+    number: int
+    cells: list[str]
+    """Without surrounding blanks."""
+    last_number: int
+    is_padded: bool
+
+
+def lines_of(head: Sequence[str], separator: str, *, quotes: bool) -> Iterator[Line]:
+    texts = [" ".join(line.split()) for line in head] if separator == " " else head
+    reader = csv.reader(texts, delimiter=separator, quotechar='"' if quotes else None, skipinitialspace=True)
+    number = 1
+    for cells in reader:
+        if len(cells) > COLUMNS_MAX:
+            raise TooWide
+        if any(cell.strip() for cell in cells):
+            is_padded = texts[number - 1].count(f"{separator} ") >= len(cells) - 1 > 0
+            yield Line(number, [cell.strip() for cell in cells], reader.line_num, is_padded)
+        number = reader.line_num + 1
+
+
+def mentions_time(cell: str) -> bool:
+    return len(cell) < _HEADING_CHARACTERS_MAX and TIME_WORD.search(cell) is not None
+
+
+def data_count(cells: Sequence[str]) -> int:
+    return sum(DATA.search(cell) is not None for cell in cells)
+
+
+def trimmed(cells: Sequence[str]) -> tuple[str, ...]:
+    """The cells without the empty ones at the end."""
+    return tuple(cells[: max((place + 1 for place, cell in enumerate(cells) if cell), default=0)])

@@ -1,0 +1,113 @@
+"""Tells what the lines between the rows of a table are, and stops at the header of another table.
+
+Such a header is never a bad row. If it were set aside, the rows below it would get the names of the first header.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Protocol, runtime_checkable
+
+from iotdb_cluster.apps.import_export.importer.fates import Fate
+from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
+from iotdb_cluster.apps.import_export.importer.sources.header import Header
+from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
+    COMMENT,
+    DATA,
+    DATE,
+    SEPARATED_NUMBER,
+    SEPARATORS,
+    data_count,
+    mentions_time,
+    trimmed,
+)
+from iotdb_cluster.errors import ValueRefused
+
+
+@runtime_checkable
+class TextTable(Protocol):
+    """A table that may have other lines than rows."""
+
+    header: Header | None
+
+
+class OtherLines:
+    """Judges the records that are no rows, in the order of one pass over a file."""
+
+    def __init__(self, header: Header, layout: Layout) -> None:
+        self._header = header
+        self._layout = layout
+        names = list(map(_name_in, header.headings if header.line else layout.headings))
+        self._names = trimmed(names)
+        self._words = {name for name in names if name and not DATA.search(name)}
+        self._time_names = {names[layout.place_of(name, "--time-column")] for name in layout.time_columns} - {""}
+        self._names_line = 0
+        """The line in which the names came last."""
+        self._doubtful: tuple[int, Sequence[str]] | None = None
+        """A repeated line of the preamble that looks like names. The real names must follow it."""
+
+    def fate_of(self, number: int, record: Sequence[str]) -> Fate:
+        """Judge a record that cannot be read as a row. Raises `ValueRefused` for the header of another table."""
+        cells = trimmed([cell.strip(' \t\ufeff\x1a\0"') for cell in record])
+        if not cells:
+            return Fate.BLANK
+        if self._doubtful and number - self._doubtful[0] >= self._header.line:
+            raise self._other_header(*self._doubtful)
+        names = tuple(map(_name_in, cells))
+        # Between blanks, the sign of a comment is a cell of its own.
+        if names == self._names or (cells[0] == "#" and names[1:] == self._names):
+            self._names_line = number
+            self._doubtful = None
+            return Fate.HEADER
+        is_below_names = 0 < self._names_line > number - (self._header.data_line - self._header.line)
+        if (fate := self._header.above.get(cells)) is not None:
+            if not is_below_names and self._are_names(cells):
+                self._doubtful = self._doubtful or (number, cells)
+            return fate
+        if self._are_names(cells):
+            raise self._other_header(number, cells)
+        if self._is_comment(cells):
+            return Fate.COMMENT
+        if is_below_names and not data_count(cells[self._header.anchor :][:1]):
+            raise self._other_header(number, cells, self._names_line)
+        return Fate.REFUSED
+
+    def finish(self, last_line: int) -> None:
+        """Raise `ValueRefused` if the last rows stood below other names."""
+        if self._doubtful and self._doubtful[0] < last_line:
+            raise self._other_header(*self._doubtful)
+
+    def _is_comment(self, cells: Sequence[str]) -> bool:
+        if self._header.has_comments and COMMENT.match(cells[0]):
+            return True
+        return len(cells) == 1 and not DATA.match(cells[0]) and not SEPARATED_NUMBER.search(cells[0])
+
+    def _are_names(self, cells: Sequence[str]) -> bool:
+        """True for a line that names the time, or that has only words and names a known column."""
+        if len(cells) == 1:
+            cells = re.split(f"[{SEPARATORS}]", cells[0])
+        if len(cells) < 2 or any(map(DATE.fullmatch, cells)):
+            return False
+        known = self._words.intersection(map(_name_in, cells))
+        has_time = bool(known & self._time_names)
+        if COMMENT.match(cells[0]):
+            # Between blanks, each word of a sentence is a cell.
+            return has_time and (len(known) > 1 or self._layout.separator != " ")
+        return has_time or (not data_count(cells) and (bool(known) or any(map(_is_time_heading, cells))))
+
+    def _other_header(self, number: int, cells: Sequence[str], first_line: int = 0) -> ValueRefused:
+        first_line = first_line or number
+        text = shown(self._layout.separator.join(cells))
+        return ValueRefused(
+            f"{self._layout.file}, line {number}: '{text}' is another header than that of the rows above it. Import "
+            f"the tables one by one: pass --skip-lines '{first_line}-', and then --skip-lines {first_line - 1}. If the "
+            f"columns stay the same, pass --skip-lines '{number}-{number}'. Nothing was written"
+        )
+
+
+def _name_in(cell: str) -> str:
+    return cell.lstrip("#/").strip(' "').casefold()
+
+
+def _is_time_heading(cell: str) -> bool:
+    """A logger's message such as `sensor timeout` or `update failed` mentions no time."""
+    return mentions_time(re.sub("(?i)time[d ]*out|update", "", cell))
