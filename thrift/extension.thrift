@@ -292,6 +292,8 @@ struct OpenRowsRequest {
   9: required i32 requester
   /** `endQuery` closes what is open */
   10: required i64 queryId
+  /** the memory that the query allots to each page, and to the readers; nodes up to 0.9.0 ignore it */
+  11: optional i64 max_bytes
 }
 
 struct FetchRowsRequest {

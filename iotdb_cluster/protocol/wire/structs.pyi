@@ -260,6 +260,7 @@ class OpenRowsRequest(_Struct):
     deadline_ms: int
     requester: int
     queryId: int
+    max_bytes: int | None = ...
 
 class Opening(_Struct):
     client_protocol: int | None = ...

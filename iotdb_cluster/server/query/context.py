@@ -53,6 +53,10 @@ class QueryTooLarge(RequestError):
 class Guard(Protocol):
     """Stops a query that was cancelled, runs too long or needs too much memory. Operators call it between batches."""
 
+    @property
+    def spare_bytes(self) -> int:
+        """The memory that the query may still take."""
+
     def check(self) -> None:
         """Raise `RequestError` if the query must stop."""
 
@@ -120,6 +124,11 @@ class QueryContext:
         """The remaining time of the current call."""
         return self.deadline.left_ms(self.clock.now_ms())
 
+    @property
+    def spare_bytes(self) -> int:
+        """The memory that the query may still take."""
+        return self._limit_mb * MIB - self._held_bytes
+
     def begin_call(self) -> None:
         """Set a new deadline: `query_timeout_ms` is a limit for each call, not for the whole query."""
         self.deadline = Deadline.after(self.clock, self._timeout_ms)
@@ -176,20 +185,23 @@ class QueryContext:
 
     def track_memory(self, owner: object, size_bytes: int) -> None:
         """Record how much memory an operator holds now. Raises `QueryTooLarge` if all together exceed the limit."""
-        self._held_bytes += size_bytes - self._held.get(id(owner), 0)
-        self._held[id(owner)] = size_bytes
-        if self._held_bytes > self._limit_mb * MIB:
+        growth = size_bytes - self._held.pop(id(owner), 0)
+        self._held_bytes += growth
+        if size_bytes:
+            self._held[id(owner)] = size_bytes
+        # A refused query must be able to close its operators, so freeing memory never raises.
+        if growth > 0 and self.spare_bytes < 0:
             raise QueryTooLarge(
                 f"the query holds {self._held_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
                 "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
                 "(ALIGN BY DEVICE in the current dialect)"
             )
         if self._others is not None and abs(self._held_bytes - self._checked_bytes) >= MEMORY_CHECK_BYTES:
-            self._check_machine(self._others)
+            self._check_machine(self._others, is_growing=growth > 0)
 
-    def _check_machine(self, others: LargeQueries) -> None:
+    def _check_machine(self, others: LargeQueries, *, is_growing: bool) -> None:
         """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""
-        has_grown = self._held_bytes > self._checked_bytes
+        has_grown = is_growing and self._held_bytes > self._checked_bytes
         self._checked_bytes = self._held_bytes if self._held_bytes >= MEMORY_CHECK_BYTES else 0
         all_mb = others.note(self, self._checked_bytes // MIB)
         if has_grown and (memory := others.read_memory()).spare_mb < COPIES_AT_ONCE * all_mb:

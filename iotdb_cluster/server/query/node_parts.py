@@ -49,6 +49,11 @@ class NodeParts:
         """The most bytes of values in one response."""
         return self.context.settings.frame_max_mb * MIB // 2
 
+    @property
+    def result_page_bytes(self) -> int:
+        """The most bytes in a page of a query. It is joined, packed and framed, so about four copies exist at once."""
+        return min(self.page_max_bytes, self.context.settings.query_memory_limit_mb * MIB // 8)
+
     def now(self) -> int:
         """The wall time, as the time of a point."""
         return self.precision.from_ns(self.context.clock.wall_ns())

@@ -1,11 +1,12 @@
 """Batches of rows: times, and a column for each series."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from functools import cache, partial
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Column, Mask, merged_times
+from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, blank
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
@@ -14,6 +15,10 @@ DataTypes = tuple[DataType, ...]
 
 TEXT_BYTES = 50
 """Memory of a TEXT value beyond its bytes: the Python object and the reference to it."""
+CELL_BYTES = 9
+"""The most memory of a number in a column, with its mark that it is not null."""
+
+_SHORT_BATCH_ROWS = 64
 
 
 @value
@@ -129,19 +134,28 @@ def concat_columns(pieces: Sequence[Column]) -> Column:
     return Column(values, np.concatenate(masks))
 
 
-def join_by_time(parts: Sequence[Rows], data_types: Sequence[DataTypes]) -> Rows:
-    """Full outer join on time: one row for each time of any part. Columns of parts without this time have no value."""
-    first = parts[0].times
-    if all(part.times is first or np.array_equal(part.times, first) for part in parts[1:]):
-        return Rows(first, tuple([column for part in parts for column in part.columns]))
-    times = merged_times([part.times for part in parts])
+def append_batch(parts: list[Rows], rows: Rows) -> None:
+    """Add a batch to those that wait to be concatenated. Short ones are joined at once.
+
+    Each column of a batch has objects of its own. With thousands of columns, these would outweigh a few rows.
+    """
+    if parts and 0 < len(parts[-1]) < _SHORT_BATCH_ROWS and len(rows) < _SHORT_BATCH_ROWS:
+        rows = concat_rows([parts.pop(), rows], ())
+    parts.append(rows)
+
+
+def join_by_time(parts: Iterable[Rows], data_types: Sequence[DataTypes], times: Times) -> Rows:
+    """Full outer join: one row for each of the `times` of all parts. Columns of parts without a time have no value."""
     columns: list[Column] = []
+    empty = cache(partial(empty_column, len(times)))
     for part, types in zip(parts, data_types, strict=True):
         if len(part) == len(times):
             columns.extend(part.columns)
-            continue
-        at = np.searchsorted(times, part.times)
-        columns += [scattered(column, at, len(times), kind) for column, kind in zip(part.columns, types, strict=True)]
+        elif not len(part):
+            columns.extend(map(empty, types))
+        else:
+            at = np.searchsorted(times, part.times)
+            columns += [scattered(each, at, len(times), kind) for each, kind in zip(part.columns, types, strict=True)]
     return Rows(times, tuple(columns))
 
 

@@ -65,3 +65,12 @@ class CodedTexts(Column):
 
     def with_valid(self, valid: Mask | None) -> Column:
         return CodedTexts(self.dictionary, self.codes, valid)
+
+
+def text_lengths(column: Column) -> NDArray[np.int64]:
+    """Return the bytes of the string in each row of a TEXT column. This decodes no string."""
+    if not isinstance(column, CodedTexts):
+        return np.fromiter(map(len, column.values.tolist()), np.int64)
+    offsets = column.dictionary.offsets
+    lengths: NDArray[np.int64] = np.subtract(offsets[1:][column.codes], offsets[column.codes], dtype=np.int64)
+    return lengths

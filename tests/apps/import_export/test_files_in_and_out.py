@@ -531,16 +531,18 @@ def test_many_devices_come_back_by_their_whole_paths(
 
 
 def test_an_export_that_needs_too_much_memory_names_the_form_that_needs_less(tmp_path: Path) -> None:
-    file, times = tmp_path / "all.parquet", range(10_000)
+    file, times = tmp_path / "all.parquet", range(500)
     with one_node(tmp_path / "node", enable_auto_create_schema=True, query_memory_limit_mb=1) as small:
         with Session([small.client_address]) as session:
             for number in range(30):
-                session.insert_tablet(f"root.many.d{number}", ["x"], ["INT64"], times, [times])
+                session.insert_tablet(
+                    f"root.many.d{number}", list("abcdefghijklmnopqrst"), ["INT64"] * 20, times, [times] * 20
+                )
         node = ("--node", "{}:{}".format(*small.client_address))
         refused = CliRunner().invoke(main.app, ["export", "root", str(file), *node])
         assert "or add GROUP BY DEVICE (ALIGN BY DEVICE" in str(refused.exception)
         done = CliRunner().invoke(main.app, ["export", "SELECT * FROM root GROUP BY DEVICE", str(file), *node])
-        assert "300000 rows\n" == done.stdout
+        assert "15000 rows\n" == done.stdout
 
 
 def test_an_export_into_a_directory_that_is_not_there_or_of_no_known_form_is_refused(

@@ -10,6 +10,7 @@ from iotdb_cluster.cluster.datagroup.readers import Readers
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.mirrored import OpenPoints, OpenSeries
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.scan.sources import LocalRows
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.columns.values import object_array
@@ -23,12 +24,14 @@ IDLE_MS = 1_000
 class Source:
     """Points as a store's reader gives them; counts how often it was closed."""
 
+    held_bytes = 0
+
     def __init__(self, values=(), entered=None, leave=None):
         self.values = list(values)
         self.closed = 0
         self._entered, self._leave = entered, leave
 
-    def next_batch(self, max_pairs):
+    def next_batch(self, max_pairs, max_bytes):
         if self._entered is not None:
             self._entered.set()
             assert self._leave.wait(10)
@@ -41,7 +44,8 @@ class Source:
 
 def reader(source=None, *, group=GROUP, query_id=1):
     context = QueryContext(1, HandClock(), Settings(), None)
-    return OpenPoints(group, REQUESTER, query_id, context, LocalRows(DataType.TEXT, source or Source(), 10), None)
+    rows = LocalRows(DataType.TEXT, source or Source(), 10, ReaderMemory(context, 1))
+    return OpenPoints(group, REQUESTER, query_id, context, rows, None)
 
 
 @pytest.fixture

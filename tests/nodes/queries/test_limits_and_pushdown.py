@@ -386,8 +386,9 @@ def test_a_query_that_needs_too_much_memory_is_closed(small):
         names = [f"s{number}" for number in range(40)]
         assert 200 == code(session.set_storage_group("root.big"))
         fill(session, "root.big.d", 5_000, names=names)
+        fill(session, "root.big.wide", 1, names=[f"s{number}" for number in range(600)])
         for _ in range(5):
-            refused = ask(session, "select * from root.big.d")
+            refused = ask(session, "select * from root.big.wide")
             assert 400 == refused.code
             assert "query_memory_limit_mb" in refused.message
         assert 5_000 == len(ask(session, "select s0, s1 from root.big.d").rows)

@@ -167,11 +167,11 @@ def test_readers_return_pages_and_are_closed(trio, devices, monkeypatch):
 # -- the call itself -------------------------------------------------------------------------------------------------
 
 
-def open_rows(node, *series, wanted=1, condition=None, limit=None, header=None, consistency="strong"):
+def open_rows(node, *series, wanted=1, condition=None, limit=None, header=None, consistency="strong", max_bytes=None):
     """The answer to `openRows`."""
     request = IDL.OpenRowsRequest(
         header=header or struct_of(node.node), series=list(series), wanted=wanted, condition=condition, limit=limit,
-        max_rows=10, consistency=consistency, deadline_ms=5_000, requester=7, queryId=1,
+        max_rows=10, consistency=consistency, deadline_ms=5_000, requester=7, queryId=1, max_bytes=max_bytes,
     )  # fmt: skip
     with stock("DataExtension", node.data_address) as client:
         return client.openRows(request)
@@ -197,6 +197,7 @@ def test_invalid_requests_are_refused(node, session, database):
         ("0 wanted", of(path), {"wanted": 0}),
         ("2 wanted of 1", of(path), {"wanted": 2}),
         ("limit of 0", of(path), {"limit": 0}),
+        ("limit of 0 bytes", of(path), {"max_bytes": 0}),
         ("series 1 of 1", of(path), {"condition": encode_condition(over(1))}),
         ("LONG constant", of(path), {"condition": encode_condition(over(0, ValueClass.BINARY, b"1"))}),
         ("comparison of a value", of(path), {"condition": encode_condition(over(0, kind=FilterKind.TIME))}),

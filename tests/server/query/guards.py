@@ -4,6 +4,8 @@
 class Unguarded:
     """A guard that lets everything pass, and notes what was held."""
 
+    spare_bytes = 1 << 40
+
     def __init__(self) -> None:
         self.most_bytes = 0
 

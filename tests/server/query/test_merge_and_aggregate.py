@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
 from iotdb_cluster.server.query.operators.merge import MergeByTime
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.result_bytes import packed_rows
 from iotdb_cluster.server.query.rows import Rows, concat_rows, join_by_time
 from iotdb_cluster.storage.columns.frames import Column, Points
@@ -51,7 +52,7 @@ class FromMemory:
 
 @given(st.lists(SERIES, min_size=1, max_size=4), st.integers(1, 7))
 def test_a_merge_has_a_row_for_each_time_of_any_series(series: list[dict[int, int]], batch: int) -> None:
-    aligned = MergeByTime([FromMemory(each, batch) for each in series], Unguarded())
+    aligned = MergeByTime([FromMemory(each, batch) for each in series], ReaderMemory(Unguarded(), len(series), 1))
     parts = []
     while len(part := run(aligned.next_rows())):
         parts.append(part)
@@ -100,7 +101,7 @@ def test_window_aggregates_equal_those_of_a_loop_over_points(
 def test_packed_rows_equal_the_example_of_the_interface_page() -> None:
     numbers = Rows(np.array([10], np.int64), (Column(np.array([1], np.int32)),))
     texts = Rows(np.array([20], np.int64), (Column(np.array([b"x"], object)),))
-    rows = join_by_time([numbers, texts], [(DataType.INT32,), (DataType.TEXT,)])
+    rows = join_by_time([numbers, texts], [(DataType.INT32,), (DataType.TEXT,)], np.array([10, 20]))
     packed = packed_rows(rows, (DataType.INT32, DataType.TEXT))
     assert bytes.fromhex("000000000000000a0000000000000014") == packed.time
     assert (bytes.fromhex("00000001"), bytes.fromhex("0000000178")) == packed.values

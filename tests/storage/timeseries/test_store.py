@@ -527,15 +527,15 @@ def test_a_reader_keeps_the_state_in_which_it_was_opened(bench: Any) -> None:
 @pytest.mark.parametrize("is_flushed", [True, False])
 def test_long_texts_make_short_batches(bench: Any, is_flushed: bool) -> None:
     bench.device("root.sg.d", t=T)
-    texts = [b"x" * 10, b"y" * 200, b"z" * 10, b"", b"w" * 90, b"v"]
+    texts = [b"x" * 10, b"y" * 400, b"z" * 10, b"", b"w" * 90, b"v"]
     bench.write(tablet("root.sg.d", {"t": (T, texts)}, list(range(6))))
     if is_flushed:
         bench.flush()
     reader = bench.store.reads.open_series("root.sg.d.t")
     lengths = []
-    while len(batch := reader.next_batch(4, max_bytes=100)[1]):
+    while len(batch := reader.next_batch(4, max_bytes=300)[1]):
         lengths.append([len(text) for text in batch])
-    assert [[10], [200], [10, 0, 90], [1]] == lengths
+    assert [[10], [400], [10, 0, 90], [1]] == lengths
 
 
 def test_an_unknown_series_has_nothing_to_read(bench: Any) -> None:

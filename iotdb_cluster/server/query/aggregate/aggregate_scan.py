@@ -70,10 +70,13 @@ def aggregator_of(
     It has a part for each data group, and these run together.
     """
     context = sources.context
-    choice = SourceChoice(sources, plan, condition, Grid.of(windows))
+    grid = Grid.of(windows)
+    choice = SourceChoice(sources, plan, condition, grid)
+    # Between two blocks of windows, the rows of all series stay open.
+    stream_count = 1 if next(grid.blocks(max(1, len(plan.calls)))).count == grid.count else len(plan.wanted)
 
     def by_rows(at: int) -> Aggregator:
-        begin = partial(scan_rows, sources, plan.series, choice.condition, [at])
+        begin = partial(scan_rows, sources, plan.series, choice.condition, [at], stream_count=stream_count)
         return SeriesAggregator(begin, at, plan.series[at].data_type, plan.wanted[at], context)
 
     def by_reader(at: int) -> Aggregator:

@@ -73,8 +73,9 @@ class SeriesAggregator:
                     continue
                 piece = piece.points()
             aggregates.add(piece.times, piece.values)
-            self._ready = piece.between(grid.last + 1, GREATEST_TIME) if int(piece.times[-1]) > grid.last else None
-            if self._ready is not None:
+            self._ready = None
+            if int(piece.times[-1]) > grid.last:
+                self._give_back(piece.between(grid.last + 1, GREATEST_TIME))
                 break
         return {self._position: SeriesAggregates(aggregates)}
 
@@ -83,6 +84,13 @@ class SeriesAggregator:
         self._ready = None
         if self._reader is not None:
             self._reader.close()
+
+    def _give_back(self, points: Points) -> None:
+        """Keep points for the next windows. A reader decodes them again, because all other series come first."""
+        if isinstance(self._reader, SeriesReader):
+            self._reader.release(resume=int(points.times[0]))
+        else:
+            self._ready = points
 
     def _add_hours(self, piece: WholePart, grid: Grid, aggregates: PartialAggregates) -> bool:
         """Add the hourly statistics of a part. False if they cannot answer for its points in the windows."""

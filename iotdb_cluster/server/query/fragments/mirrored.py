@@ -9,15 +9,17 @@ from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
 from iotdb_cluster.server.query.fragments.series_checks import check_type
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import Computed, Mapped, RowStream
 from iotdb_cluster.server.query.predicates import time_range
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.slot_checks import databases_met
-from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.scan.sources import LocalRows, Sources
 from iotdb_cluster.storage.columns.filters import check_filter, fulfilled, time_bounds
 from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.paths import nodes_of
@@ -68,8 +70,11 @@ class MirroredReads:
         found = [each.schema for series in catalog.values() for each in series if pattern.matches(each.path)]
         return sorted(found, key=lambda schema: schema.path)
 
-    def points(self, asked: OpenSeries, stream: RowStream, context: QueryContext | None = None) -> OpenPoints:
-        return OpenPoints(asked.group, asked.requester, asked.query_id, context or self._context(), stream, None)
+    def local_points(self, asked: OpenSeries, reader: SeriesReader) -> OpenPoints:
+        """Take over the reader of a series of this node."""
+        context = self._context()
+        rows = LocalRows(asked.data_type, reader, self._node.context.settings.fetch_size, ReaderMemory(context, 1))
+        return _open_points(asked, rows, context)
 
     async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
         """Open a series of a spread database. One that does not exist has no points."""
@@ -87,7 +92,7 @@ class MirroredReads:
                 check_filter(condition, asked.data_type if series else None)
             sources, times = Sources(finder.finder), time_range(*time_bounds(condition))
             rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
-            found = self.points(asked, Mapped(rows, types, matching, sources.close), context)
+            found = _open_points(asked, Mapped(rows, types, matching, sources.close), context)
             await found.pages.read_ahead_to_end()
             return found
 
@@ -96,3 +101,7 @@ class MirroredReads:
     def _context(self) -> QueryContext:
         node = self._node.context
         return QueryContext(next(self._query_ids), node.clock, node.settings, None, others=node.large_queries)
+
+
+def _open_points(asked: OpenSeries, stream: RowStream, context: QueryContext) -> OpenPoints:
+    return OpenPoints(asked.group, asked.requester, asked.query_id, context, stream, None)

@@ -25,11 +25,14 @@ class OpenRows(RemoteReader):
         context: QueryContext,
         stream: RowStream,
         limit: int | None,
+        page_bytes: int | None = None,
     ) -> None:
+        """The other node wants `limit` rows at most, in pages of at most `page_bytes`."""
         super().__init__(group, requester, query_id)
         self._context = context
         self.pages = Pages(stream)
         self._left = limit
+        self._page_bytes = page_bytes
         self._using = threading.Lock()
         self._closing = False
 
@@ -40,7 +43,7 @@ class OpenRows(RemoteReader):
                 raise RequestError("the rows were closed")
             self._context.deadline, clock = deadline, self._context.clock
             count = max_rows if self._left is None else min(max_rows, self._left)
-            rows = drive(self.pages.page(count, max_bytes), clock)
+            rows = drive(self.pages.page(count, min(max_bytes, self._page_bytes or max_bytes)), clock)
             if self._left is not None:
                 self._left -= len(rows)
             # A full page usually has a next one. After a shorter page, read ahead: it saves the other node a call.

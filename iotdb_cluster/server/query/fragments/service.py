@@ -19,6 +19,7 @@ from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggreg
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.merge import MergeByTime
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import project
 from iotdb_cluster.server.query.predicates import PointFilters, tested_positions
 from iotdb_cluster.server.query.remote import calls
@@ -151,6 +152,8 @@ class Fragments:
         condition, context = request.condition, self._context(request)
         member = await self._level(request, context.deadline)
         readers: dict[int, SeriesReader] = {}
+        sources: list[LocalRows] = []
+        memory = ReaderMemory(context, len(request.series), request.max_bytes)
         filters = PointFilters(condition)
         # If no value is tested, `limit` rows of each series are enough.
         count = batch_rows(None if tested_positions(condition) else request.limit)
@@ -158,16 +161,18 @@ class Fragments:
             for position, (path, data_type) in enumerate(request.series):
                 await check_series(self._node, member, path, data_type, context.deadline)
                 readers[position] = _open_series(member.store, path, data_type, filters.of(position))
+                sources.append(LocalRows(data_type, readers[position], count, memory))
                 check_held(member, slots_here(self._node, member, path))
             skip_unmatched(readers, condition)
         except BaseException:
-            for reader in readers.values():
-                reader.close()
+            for source in sources:
+                source.close()
             raise
-        sources = [LocalRows(data_type, readers[at], count) for at, (_, data_type) in enumerate(request.series)]
-        stream = project(MergeByTime(sources, context), condition, range(request.wanted))
+        stream = project(MergeByTime(sources, memory), condition, range(request.wanted))
         context.has_begun = True
-        rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
+        rows = OpenRows(
+            member.group, request.requester, request.query_id, context, stream, request.limit, request.max_bytes
+        )
         return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
 
     def next_rows(self, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> calls.RowsPage:
@@ -179,7 +184,7 @@ class Fragments:
         """The reader ends with its last page. It also ends with an error, because it may have lost rows by that."""
         is_last = True
         try:
-            page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.page_max_bytes, deadline)
+            page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.result_page_bytes, deadline)
         finally:
             if is_last:
                 self._node.readers.mark_ended(reader)
@@ -254,6 +259,8 @@ def _check_rows(request: calls.RowsRequest) -> None:
         raise MalformedInput(f"openRows: {request.wanted} wanted of {len(request.series)} series, at most {MAX_SERIES}")
     if request.limit is not None and request.limit < 1:
         raise MalformedInput(f"openRows: a limit of {request.limit} rows, expected 1 or more")
+    if request.max_bytes is not None and request.max_bytes < 1:
+        raise MalformedInput(f"openRows: a limit of {request.max_bytes} bytes, expected 1 or more")
     for path, _ in request.series:
         paths.check_series(path)
 

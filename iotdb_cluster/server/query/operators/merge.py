@@ -2,53 +2,129 @@
 
 from collections.abc import Sequence
 
+import numpy as np
+
 from iotdb_cluster.pending import gather
-from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import RowStream
-from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows, join_by_time
+from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, concat_rows, empty_rows, join_by_time
+from iotdb_cluster.storage.columns.frames import merged_times
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.types.precision import GREATEST_TIME
+
+_LOW_DIVISOR = 4
+"""A source is read again when a quarter of its batch is left.
+
+Each step visits all sources. If they ran out one after the other, thousands of steps would each give a row or two.
+"""
+
+_READ_TOGETHER = 256
+"""So many sources are read at the same time. Each needs a coroutine for that."""
+
+
+class _Input:
+    """A source, and its rows that were read and not merged yet."""
+
+    __slots__ = ("_begin", "_most_bytes", "_most_rows", "_rows", "has_ended", "size_bytes", "source")
+
+    def __init__(self, source: RowStream) -> None:
+        self.source = source
+        self.has_ended = False
+        self.size_bytes = 0
+        """A whole batch counts, because merged rows share its arrays."""
+        self._rows = empty_rows(source.data_types)
+        self._begin = 0
+        self._most_rows = self._most_bytes = 0
+        """The size of the largest batches of the source."""
+
+    @property
+    def times(self) -> Times:
+        return self._rows.times[self._begin :]
+
+    @property
+    def is_low(self) -> bool:
+        count = len(self._rows) - self._begin
+        if self.has_ended or _LOW_DIVISOR * count > self._most_rows:
+            return False
+        return not count or _LOW_DIVISOR * self._rest().size_bytes <= self._most_bytes
+
+    async def read(self, memory: ReaderMemory) -> None:
+        memory.guard.check()
+        types = self.source.data_types
+        # A used batch is freed before the next one is decoded.
+        self._rows = self._rest() or empty_rows(types)
+        self._begin = 0
+        rows = await self.source.next_rows()
+        self.has_ended = not len(rows)
+        read_bytes = rows.size_bytes
+        self._most_rows = max(self._most_rows, len(rows))
+        self._most_bytes = max(self._most_bytes, read_bytes)
+        growth = self._rows.size_bytes + read_bytes - self.size_bytes
+        self._rows = concat_rows([self._rows, rows], types)
+        self.size_bytes += growth
+        memory.add(growth)
+
+    def take(self, until: int) -> Rows:
+        begin = self._begin
+        self._begin = int(self._rows.times.searchsorted(until, "right"))
+        return self._rows.slice(begin, self._begin)
+
+    def _rest(self) -> Rows:
+        return self._rows.slice(self._begin, len(self._rows))
 
 
 class MergeByTime:
     """Joins the rows of several sources: one row for each time, with the columns of all sources.
 
-    The times of a source ascend and are unique. One batch of each is in memory. The earliest last time of these batches
-    is the limit of each step: up to it, no source can deliver more rows.
+    The times of a source ascend and are unique. About one batch of each is in memory. Up to the earliest last time of
+    these batches, no source can deliver more rows.
     """
 
-    def __init__(self, sources: Sequence[RowStream], guard: Guard) -> None:
-        self._sources = sources
+    def __init__(self, sources: Sequence[RowStream], memory: ReaderMemory) -> None:
+        self._inputs = [*map(_Input, sources)]
         self._types = [source.data_types for source in sources]
-        self._guard = guard
+        self._memory = memory
         self.data_types: DataTypes = tuple([each for types in self._types for each in types])
-        self._unmerged = [*map(empty_rows, self._types)]
-        self._sizes = dict.fromkeys(range(len(sources)), 0)
-        """The sources that have not ended. A whole batch counts, because merged rows share its arrays."""
+        self._times = np.empty(0, TIME)
+        """The times of the next rows, for which all values were read."""
 
     async def next_rows(self) -> Rows:
         """The next rows; none at the end. Raises an error of the guard."""
-        self._guard.check()
-        await gather([self._read(at) for at in self._sizes if not len(self._unmerged[at])])
-        self._guard.track_memory(self, sum(self._sizes.values()))
-        if not self._sizes:
+        self._memory.guard.check()
+        if not len(self._times):
+            await self._read()
+            self._times = self._complete_times()
+        if not len(self._times):
+            self.close()
             return empty_rows(self.data_types)
-        until = min([int(self._unmerged[at].times[-1]) for at in self._sizes])
-        parts = [self._take(at, until) for at in range(len(self._sources))]
-        return parts[0] if len(parts) == 1 else join_by_time(parts, self._types)
+        # Series with different times need far more cells than they have points.
+        count = self._memory.share_of(1) // CELL_BYTES
+        times, self._times = self._times[:count], self._times[count:]
+        until = int(times[-1])
+        return join_by_time((each.take(until) for each in self._inputs), self._types, times)
 
     def close(self) -> None:
         """Close all sources."""
-        self._guard.track_memory(self, 0)
-        for source in self._sources:
-            source.close()
+        inputs, self._inputs = self._inputs, []
+        self._times = np.empty(0, TIME)
+        self._memory.add(-sum([each.size_bytes for each in inputs]))
+        for each in inputs:
+            each.source.close()
 
-    async def _read(self, at: int) -> None:
-        rows = self._unmerged[at] = await self._sources[at].next_rows()
-        self._sizes[at] = rows.size_bytes
-        if not len(rows):
-            del self._sizes[at]
+    async def _read(self) -> None:
+        low = [each for each in self._inputs if each.is_low]
+        for begin in range(0, len(low), _READ_TOGETHER):
+            await gather([each.read(self._memory) for each in low[begin : begin + _READ_TOGETHER]])
 
-    def _take(self, at: int, until: int) -> Rows:
-        rows = self._unmerged[at]
-        count = int(rows.times.searchsorted(until, "right"))
-        self._unmerged[at] = rows.slice(count, len(rows)) if count < len(rows) else empty_rows(self._types[at])
-        return rows.slice(0, count)
+    def _complete_times(self) -> Times:
+        until = min([int(each.times[-1]) for each in self._inputs if not each.has_ended], default=GREATEST_TIME)
+        different: list[Times] = []
+        for each in self._inputs:
+            times = each.times
+            times = times[: times.searchsorted(until, "right")]
+            # The series of a device mostly have the same times.
+            if len(times) and not (different and np.array_equal(times, different[-1])):
+                different.append(times)
+        if len(different) > 1:
+            return merged_times(different)
+        return different[0] if different else np.empty(0, TIME)

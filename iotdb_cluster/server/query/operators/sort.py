@@ -10,11 +10,14 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, concat_columns
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, append_batch, concat_columns
 from iotdb_cluster.storage.columns.frames import Column, Mask
 
 _LEAST_SORTED = 4_096
-"""With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total."""
+"""With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total.
+
+Wide or long rows are sorted sooner, when they take a quarter of the free memory.
+"""
 
 _COPIED_BYTES = 9
 _ORDER_BYTES = 16
@@ -47,9 +50,9 @@ def materialize(
         extra = _COPIED_BYTES + (_ORDER_BYTES if keys else 0)
         while len(rows := await stream.next_rows()):
             guard.check()
-            parts.append(rows)
+            append_batch(parts, rows)
             count, size = count + len(rows), size + rows.size_bytes
-            if limit is not None and count > max(2 * limit, _LEAST_SORTED):
+            if limit is not None and count > 2 * limit and (count > _LEAST_SORTED or size > guard.spare_bytes // 4):
                 parts = [_joined(parts, keys, limit)]
                 count, size = len(parts[0]), parts[0].size_bytes
             guard.track_memory(owner, size + extra * count)

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from iotdb_cluster.server.query.predicates import Predicate, holds
 from iotdb_cluster.server.query.result_bytes import rows_that_fit
-from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_rows, empty_rows
+from iotdb_cluster.server.query.rows import DataTypes, Rows, append_batch, concat_rows, empty_rows
 
 Step = Callable[[], Awaitable[Rows]]
 Free = Callable[[], None]
@@ -164,7 +164,7 @@ async def all_rows(stream: RowStream) -> Rows:
     try:
         parts: list[Rows] = []
         while len(rows := await stream.next_rows()):
-            parts.append(rows)
+            append_batch(parts, rows)
         return concat_rows(parts, stream.data_types)
     finally:
         stream.close()
@@ -196,7 +196,8 @@ class Pages:
             self._ready = empty_rows(self.data_types) if part is ready else ready.slice(len(part), len(ready))
             count -= len(part)
             max_bytes -= size
-            parts.append(part)
+            append_batch(parts, part)
+            del ready, part  # The next batch can then take their memory.
         return concat_rows(parts, self._stream.data_types)
 
     async def read_ahead_to_end(self) -> bool:

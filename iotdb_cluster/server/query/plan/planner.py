@@ -221,6 +221,7 @@ class _Plan:
 
     def columns_apart(self) -> list[RowStream]:
         """DISABLE ALIGN: an independent stream for each column."""
+        self._sources.stream_count = len(self._bound.scopes)
         streams = []
         for column, scope in zip(self._bound.distinct, self._bound.scopes, strict=True):
             alone = BoundQuery(self._query, (column,), (column,), (scope,), self._bound.times)
@@ -378,7 +379,8 @@ class _Plan:
             return self._plain(scope, types, None, (first, last))
 
         last_until = partial(self._last_rows.last_until, scope, scopes)
-        return Limit(ReverseScan(types, between, last_until, self._context, self._needed_rows), 0, self._needed_rows)
+        scan = ReverseScan(types, between, last_until, self._context, self._needed_rows, self._sources.stream_count)
+        return Limit(scan, 0, self._needed_rows)
 
 
 def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:

@@ -118,6 +118,8 @@ class RowsRequest(ReadRequest):
     requester: NodeId
     query_id: int
     """`end_query` closes all readers with this id."""
+    max_bytes: int | None = None
+    """The memory that the query allots to each page, and to the readers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,13 +11,16 @@ import numpy as np
 
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import RowStream
-from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_rows, empty_rows
+from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, append_batch, concat_rows, empty_rows
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 ROWS_AT_ONCE = 65_536
 _FACTOR = 8
 """If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as
-many, it is shortened by the same factor."""
+many, it is shortened by at least the same factor."""
+
+_MEMORY_DIVISOR = 8
+"""A range is planned to take 1/8 of the query's free memory, and is given up at twice that."""
 
 
 class LastRow(NamedTuple):
@@ -32,6 +35,7 @@ class ReverseScan:
 
     `open_between` opens the rows between two times, both included. `last_until` finds the last row up to a time,
     without testing its values. `wanted` is the number of rows that the query needs, if it has a limit.
+    The query reads `stream_count` such streams side by side.
     """
 
     def __init__(
@@ -41,12 +45,15 @@ class ReverseScan:
         last_until: Callable[[int], Awaitable[LastRow | None]],
         guard: Guard,
         wanted: int | None,
+        stream_count: int = 1,
     ) -> None:
         self.data_types = data_types
         self._open = open_between
         self._last_until = last_until
         self._guard = guard
-        self._wanted = min(ROWS_AT_ONCE, wanted or ROWS_AT_ONCE)
+        self._wanted_bytes = max(1, guard.spare_bytes // (_MEMORY_DIVISOR * stream_count))
+        fitting = 1 + self._wanted_bytes // (CELL_BYTES * (1 + len(data_types)))
+        self._wanted = min(ROWS_AT_ONCE, wanted or ROWS_AT_ONCE, fitting)
         self._last = GREATEST_TIME
         self._length = 0
 
@@ -63,10 +70,9 @@ class ReverseScan:
             rows = await self._all_rows(first, self._last)
             is_in_gap = rows is not None and not len(rows)
             if rows is None:
-                self._length = max(1, self._length // _FACTOR)
                 continue
             self._last = first - 1
-            if len(rows) * _FACTOR <= self._wanted:
+            if len(rows) * _FACTOR <= self._wanted and rows.size_bytes * _FACTOR <= self._wanted_bytes:
                 self._length *= _FACTOR
             if len(rows):
                 return rows.take(np.arange(len(rows))[::-1])
@@ -79,15 +85,22 @@ class ReverseScan:
         self._last = LEAST_TIME - 1
 
     async def _all_rows(self, first: int, last: int) -> Rows | None:
-        """None if there are far too many."""
+        """The rows of a range. If they are far too many or too large, shorten the next range, and return None."""
+        self._guard.track_memory(self, 0)
         stream = self._open(first, last)
         try:
             parts: list[Rows] = []
+            count = size = 0
             while len(rows := await stream.next_rows()):
-                if sum(map(len, parts)) > _FACTOR * self._wanted:
+                if count > _FACTOR * self._wanted or size > 2 * self._wanted_bytes:
+                    excess = max(count // self._wanted, size // self._wanted_bytes)
+                    read_length = int(rows.times[0]) - int(parts[0].times[0])
+                    self._length = max(1, min(self._length // _FACTOR, read_length // excess))
                     return None
-                parts.append(rows)
-                self._guard.track_memory(self, sum(part.size_bytes for part in parts))
+                append_batch(parts, rows)
+                count += len(rows)
+                size += rows.size_bytes
+                self._guard.track_memory(self, size)
             return concat_rows(parts, self.data_types)
         finally:
             stream.close()

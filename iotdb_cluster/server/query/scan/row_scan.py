@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.server.query.operators.merge import MergeByTime
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.operators.streams import RowStream, project
 from iotdb_cluster.server.query.predicates import (
     AllOf,
@@ -20,7 +21,10 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.spans import Span, intersection
 
 SERIES_OF_A_CALL = 16
-"""The most series in a call, if they can be read independently. Several calls use several cores of the other node."""
+"""The series in a call, if they can be read independently. Several calls use several cores of the other node."""
+
+CALLS_OF_A_GROUP = 16
+"""With more series, the calls get larger. Each takes a thread and an open reader on the other node."""
 
 
 def scan_rows(
@@ -29,11 +33,13 @@ def scan_rows(
     condition: Predicate | None,
     wanted: Sequence[int],
     limit: int | None = None,
+    *,
+    stream_count: int = 1,
 ) -> RowStream:
     """The rows at which a condition on the `known` series holds, with those at the `wanted` positions as columns.
 
     Each row has a value in at least one of them. `limit` says how many rows the caller needs. It only saves work: the
-    stream may return more.
+    stream may return more. The caller keeps `stream_count` such streams open at the same time.
     """
     needed = [*wanted, *sorted(tested_positions(condition).difference(wanted))]
     series, condition = [known[at] for at in needed], with_positions(condition, needed)
@@ -43,22 +49,31 @@ def scan_rows(
         (order if sources.is_local(one.group) else remote.setdefault(one.group, [])).append(position)
     filters = PointFilters(condition)
     is_tested = filters.are_enough(len(series))
+    memory = ReaderMemory(sources.context, len(series) * stream_count * sources.stream_count)
     if not order and len(remote) == 1 and (not is_tested or len(series) <= SERIES_OF_A_CALL):
         # One other group has all series, so it can test the whole condition.
-        return MergeByTime([RemoteRows(sources, series, len(wanted), condition, limit)], sources.context)
+        return MergeByTime([RemoteRows(sources, series, len(wanted), condition, limit, memory)], memory)
     # If rows must be tested again, any number of them may be needed to find `limit` matches.
     limit = limit if is_tested else None
-    readers = {at: sources.read(series[at], filters.of(at)) for at in order}
-    skip_unmatched(readers, None if is_tested else condition)
-    parts: list[RowStream] = [LocalRows(series[at].data_type, readers[at], batch_rows(limit)) for at in order]
+    readers: dict[int, SeriesReader] = {}
+    parts: list[RowStream] = []
+    try:
+        for at in order:
+            readers[at] = sources.read(series[at], filters.of(at))
+            parts.append(LocalRows(series[at].data_type, readers[at], batch_rows(limit), memory))
+        skip_unmatched(readers, None if is_tested else condition)
+    except BaseException:
+        for part in parts:
+            part.close()
+        raise
     for positions in remote.values():
-        for begin in range(0, len(positions), SERIES_OF_A_CALL):
-            some = positions[begin : begin + SERIES_OF_A_CALL]
+        count = max(SERIES_OF_A_CALL, -(-len(positions) // CALLS_OF_A_GROUP))
+        for begin in range(0, len(positions), count):
+            some = positions[begin : begin + count]
             order += some
-            parts.append(
-                RemoteRows(sources, [series[at] for at in some], len(some), with_positions(condition, some), limit)
-            )
-    stream = MergeByTime(parts, sources.context)
+            test = with_positions(condition, some)
+            parts.append(RemoteRows(sources, [series[at] for at in some], len(some), test, limit, memory))
+    stream = MergeByTime(parts, memory)
     if is_tested and order == list(range(len(wanted))):
         return stream
     places = {position: place for place, position in enumerate(order)}

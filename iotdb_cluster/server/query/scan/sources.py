@@ -7,10 +7,11 @@ from functools import partial
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.reader_memory import ReaderMemory
 from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.remote.calls import LastPointsRequest, RowsPage, RowsRequest
 from iotdb_cluster.server.query.result_bytes import unpacked_rows
-from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.rows import CELL_BYTES, DataTypes, Rows, empty_rows
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.server.query.selection import KnownSeries
@@ -19,7 +20,8 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
-from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.read.pieces import POINT_BYTES
+from iotdb_cluster.storage.timeseries.read.series_reader import BATCH_MAX_BYTES, SeriesReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.summaries.planning import hour_length
 from iotdb_cluster.types.filters import Filter
@@ -31,6 +33,13 @@ from iotdb_cluster.types.widening import check_not_widened
 
 BATCH_ROWS = 65_536
 """Rows in one read from a source. A row group of a data file has as many."""
+
+OPEN_SERIES_BYTES = 2_000
+"""The objects of an open series that holds no points."""
+
+_NUMBERS_MAX_BYTES = BATCH_ROWS * POINT_BYTES
+_BATCH_SHARE = 0.875
+"""A batch leaves a little of the share of its series, so that the reader can keep its place in the files."""
 
 
 def batch_rows(limit: int | None) -> int:
@@ -55,21 +64,48 @@ def open_held_devices(node: NodeParts, member: DataGroupMember, devices: Collect
 
 
 class LocalRows:
-    """The points of a series in a store of this node, as rows."""
+    """The points of a series in a store of this node, as rows. A batch and the reader keep to the series' share."""
 
-    def __init__(self, data_type: DataType, reader: SeriesReader, max_rows: int) -> None:
+    __slots__ = ("_held_bytes", "_max_rows", "_memory", "_reader", "data_types")
+
+    def __init__(self, data_type: DataType, reader: SeriesReader, max_rows: int, memory: ReaderMemory) -> None:
+        """Take over an open reader. Raises `QueryTooLarge` if the query has no memory for it."""
         self.data_types: DataTypes = (data_type,)
         self._reader = reader
         self._max_rows = max_rows
+        self._memory = memory
+        self._held_bytes = 0
+        try:
+            self._hold(OPEN_SERIES_BYTES)
+        except BaseException:
+            self.close()
+            raise
 
     async def next_rows(self) -> Rows:
-        """The next points as rows; none at the end."""
-        times, values = self._reader.next_batch(self._max_rows)
-        return Rows(times, (Column(values),)) if len(times) else empty_rows(self.data_types)
+        """The next points as rows; none at the end. The caller counts their memory."""
+        reader = self._reader
+        share = self._memory.share_of(1)
+        most_bytes = BATCH_MAX_BYTES if self.data_types[0] is DataType.TEXT else _NUMBERS_MAX_BYTES
+        times, values = reader.next_batch(self._max_rows, min(most_bytes, int(_BATCH_SHARE * share)))
+        if not len(times):
+            self._hold(0)
+            return empty_rows(self.data_types)
+        rows = Rows(times, (Column(values),))
+        if reader.held_bytes and rows.size_bytes + reader.held_bytes > share:
+            reader.release()
+        self._hold(OPEN_SERIES_BYTES + reader.held_bytes)
+        return rows
 
     def close(self) -> None:
         """Free files and memory."""
         self._reader.close()
+        self._hold(0)
+
+    def _hold(self, size_bytes: int) -> None:
+        growth = size_bytes - self._held_bytes
+        self._held_bytes = size_bytes
+        if growth:
+            self._memory.add(growth)
 
 
 class RemoteRows:
@@ -80,13 +116,24 @@ class RemoteRows:
     """
 
     def __init__(
-        self, sources: "Sources", series: Sequence[KnownSeries], wanted: int, test: Predicate | None, limit: int | None
+        self,
+        sources: "Sources",
+        series: Sequence[KnownSeries],
+        wanted: int,
+        test: Predicate | None,
+        limit: int | None,
+        memory: ReaderMemory,
     ) -> None:
         self.data_types: DataTypes = tuple([each.data_type for each in series[:wanted]])
         self._sources = sources
         context, me, group = sources.context, sources.node.context.me.identifier, series[0].group
-        asked, count = [(each.path, each.data_type) for each in series], batch_rows(limit)
-        self._request = RowsRequest(group, context.consistency, 0, asked, wanted, test, limit, count, me, context.id)
+        asked = [(each.path, each.data_type) for each in series]
+        max_bytes = memory.share_of(len(series))
+        # Nodes up to 0.9.0 ignore `max_bytes`, so the rows are limited, too.
+        count = min(batch_rows(limit), max_bytes // (CELL_BYTES * (1 + wanted)))
+        self._request = RowsRequest(
+            group, context.consistency, 0, asked, wanted, test, limit, count, me, context.id, max_bytes
+        )
         self._open: tuple[Node, int] | None = None
         self._has_begun = False
 
@@ -122,6 +169,8 @@ class Sources:
         self.node = finder.node
         self.context = finder.context
         self.members = finder.members
+        self.stream_count = 1
+        """So many streams of the answer are read side by side. They share the memory for readers."""
         self._asked: set[tuple[GroupId, Node]] = set()
         """The members on other nodes that may have a reader of this query open."""
 

@@ -146,7 +146,7 @@ class Statements:
             if differences:
                 answer = replace(answer, warnings=[*answer.warnings, *dialect_warnings(differences)])
             query.answer = answer
-            first_page = await query.page(fetch_size or 0, self._node.page_max_bytes)
+            first_page = await query.page(fetch_size or 0, self._node.result_page_bytes)
             return query.id, _with_assumptions(answer, context, session), first_page
 
         async def begin_read() -> tuple[int, Answer, Sequence[Rows]]:
@@ -184,7 +184,7 @@ class Statements:
                 query.context.check()
                 assert query.answer is not None, "a query that may be used has an answer"
                 answer = query.answer
-                pages = await query.page(fetch_size, self._node.page_max_bytes)
+                pages = await query.page(fetch_size, self._node.result_page_bytes)
         except RequestError as error:
             self._end_failed(query, error)
             raise

@@ -23,7 +23,6 @@ from iotdb_cluster.server.query.fragments.mirrored import OpenPoints, OpenSeries
 from iotdb_cluster.server.query.fragments.series_checks import check_series, check_type
 from iotdb_cluster.server.query.predicates import time_test
 from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
-from iotdb_cluster.server.query.scan.sources import LocalRows
 from iotdb_cluster.server.services import convert
 from iotdb_cluster.server.services.convert import ordinal
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
@@ -50,8 +49,7 @@ class DataService(RaftService):
         # A series that does not exist has an empty reader (docs/internals/wire/cluster.md).
         source = member.store.reads.open_series(asked.path, condition)
         check_held(member, slots_here(self._node, member, asked.path))
-        rows = LocalRows(asked.data_type, source, self._node.context.settings.fetch_size)
-        return self._node.readers.open(self._mirrored.points(asked, rows))
+        return self._node.readers.open(self._mirrored.local_points(asked, source))
 
     async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
         """Open a reader for single values. A filter is ignored, as in IoTDB 0.10."""
@@ -66,7 +64,9 @@ class DataService(RaftService):
         reader = node.readers.find(convert.group_of(header), reader_id, OpenPoints)
         try:
             if not reader.pages.is_at_end:
-                rows, _ = reader.next_page(node.context.settings.fetch_size, node.page_max_bytes, self._read_deadline())
+                rows, _ = reader.next_page(
+                    node.context.settings.fetch_size, node.result_page_bytes, self._read_deadline()
+                )
         finally:
             if not rows:
                 node.readers.mark_ended(reader_id)

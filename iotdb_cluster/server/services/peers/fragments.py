@@ -139,6 +139,7 @@ class RemoteFragments:
             deadline_ms=request.timeout_ms,
             requester=request.requester,
             queryId=request.query_id,
+            max_bytes=request.max_bytes,
         )
         return _page(await self._call(at, "openRows", struct, request.timeout_ms))
 
@@ -241,6 +242,7 @@ class FragmentService:
             max_rows=request.max_rows,
             requester=NodeId(request.requester),
             query_id=request.queryId,
+            max_bytes=request.max_bytes,
         )
         return _rows_answer(await self._fragments.open_rows(asked))
 

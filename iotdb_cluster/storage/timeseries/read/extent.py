@@ -6,7 +6,6 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
 from iotdb_cluster.storage.timeseries.read.series_segments import file_batches_of, file_segments
-from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 
 _EXACT_FILES = 512
 
@@ -43,7 +42,7 @@ def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Ex
             share_of_kinds.clear()
         kind = None if file.facts is None else file.facts.kind
         if kind not in share_of_kinds:
-            sources = (each.source for each in file_segments(view, access, FileBatch(first, last, [file])))
+            sources = (each.source for each in file_segments(view, access, file, (first, last)))
             parts = {each.part for each in sources if isinstance(each, WholePart)}
             share_of_kinds[kind] = sum([part.rows for part in parts]) / file.rows
         if share_of_kinds[kind]:

@@ -1,11 +1,13 @@
 """Reads a series piece by piece, in order of time: merged points, or parts of files that need not be read."""
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from heapq import heappop, heappush
+from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.storage.columns.coded_texts import CodedTexts, text_lengths
 from iotdb_cluster.storage.columns.filters import may_match
 from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
@@ -15,6 +17,10 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
+
+POINT_BYTES = 16
+TEXT_POINT_BYTES = 66
+"""The memory of a decoded point, without the content of a string."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +39,16 @@ class WholePart:
     def max_time(self) -> int:
         return self.part.max_time
 
+    @property
+    def is_text(self) -> bool:
+        return self.reader.index.columns[self.measurement][1] is DataType.TEXT
+
     def statistics(self, names: Sequence[str]) -> RunStatistics:
         """The points as one run, with the named partial aggregates. Decode only what index and statistics lack."""
         reader, part = self.reader, self.part
         _, data_type = reader.index.columns[self.measurement]
-        is_text = data_type is DataType.TEXT
         is_filled = reader.is_filled(part, self.measurement)
-        if (names or not is_filled) and reader.has_statistics(part.rows) and not (names and is_text):
+        if (names or not is_filled) and reader.has_statistics(part.rows) and not (names and self.is_text):
             return reader.statistics(np.array([part.number]), (self.measurement, data_type), names)
         start, rows, first, last = np.array([[0], [part.rows], [part.min_time], [part.max_time]])
         runs = Runs(start, rows)
@@ -96,15 +105,38 @@ class Segment:
             part if isinstance(part, WholePart) and (part.min_time, part.max_time) == (self.first, self.last) else None
         )
 
-    def load(self) -> Points:
-        if isinstance(self.source, Points):
-            return self.source
-        if self.whole:
-            return self.source.points()
-        # Other devices of the row group, or the next range of time, may follow. A slice would keep the whole column.
-        times, column = self.source.rows_between(self.first, self.last, keep=True)
+    def load(self, max_bytes: int) -> "tuple[Points, Segment | None]":
+        """Decode the points. Strings of a file end at `max_bytes`, and then the rest of the segment comes, too."""
+        source = self.source
+        if isinstance(source, Points):
+            return source, None
+        if self.whole and not source.is_text:
+            return source.points(), None
+        # Other devices of the row group, or the next range of time, may follow.
+        times, column = source.rows_between(self.first, self.last, keep=True)
+        rest = None
+        if source.is_text:
+            if not isinstance(column, CodedTexts):
+                # A sparse column would otherwise make a cell for each row.
+                present = column.present(times)
+                times, column = present.times, Column(present.values)
+            sizes = (text_lengths(column) + TEXT_POINT_BYTES) * (True if column.valid is None else column.valid)
+            count = max(1, int(sizes.cumsum().searchsorted(max_bytes, "right")))
+            if count < len(times):
+                rest = replace(self, first=int(times[count]))
+                times, column = times[:count], column.slice(0, count)
         points = column.present(times)
-        return Points(points.times.copy(), points.values.copy())
+        # A slice would keep the whole column.
+        return Points(points.times.copy(), points.values.copy()), rest
+
+
+def retained_bytes(points: Points) -> int:
+    """The memory that some points keep in use. A slice keeps the whole array from which it was cut."""
+    arrays = [each.base if isinstance(each.base, np.ndarray) else each for each in (points.times, points.values)]
+    size = sum([array.nbytes for array in arrays])
+    if points.values.dtype.hasobject:
+        size += sum(map(len, points.values)) + (TEXT_POINT_BYTES - POINT_BYTES) * len(points)
+    return size
 
 
 def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: DataType) -> list[Span]:
@@ -119,51 +151,68 @@ def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: Da
     ]
 
 
-def pieces_in_order(segments: Iterable[Segment]) -> Iterator[Points | WholePart]:
-    """Merge segments into ascending pieces that do not overlap. Pieces may be empty."""
-    waiting = sorted(segments, key=lambda segment: (segment.first, segment.age))
-    begin = 0
-    while begin < len(waiting):
-        end, last = begin + 1, waiting[begin].last
-        while end < len(waiting) and waiting[end].first <= last:
-            last = max(last, waiting[end].last)
-            end += 1
-        if end > begin + 1:
-            yield from _merged(waiting[begin:end])
-        else:
-            yield waiting[begin].whole or waiting[begin].load()
-        begin = end
+class _Loaded(NamedTuple):
+    age: int
+    points: Points
+    size_bytes: int
 
 
-def _merged(segments: Sequence[Segment]) -> Iterator[Points]:
-    """Merge overlapping segments, sorted by their first times.
+class SegmentMerge:
+    """Merges segments into ascending pieces that do not overlap.
 
     Points before the first time of the next segment are complete, so they are returned first. So only segments that
     overlap at one time are in memory together.
     """
-    waiting = deque(segments)
-    loaded: list[tuple[int, Points]] = []
-    while waiting or loaded:
-        following = waiting[0].first if waiting else None
-        if loaded and (following is None or min(int(points.times[0]) for _, points in loaded) < following):
-            parts, loaded = _cut(loaded, following)
-            yield merged_points(parts)
-            continue
-        segment = waiting.popleft()
-        points = segment.load()
-        if len(points):
-            loaded.append((segment.age, points))
-            loaded.sort(key=lambda entry: entry[0])
 
+    def __init__(self, segments: Iterator[Segment]) -> None:
+        """The `segments` are sorted by their first times. Those of one age do not overlap."""
+        self._segments = segments
+        self._waiting: list[tuple[int, int, Segment]] = []
+        """A heap by first time and age. It has the next of `_segments`, and the rests of partly loaded ones."""
+        self._loaded: list[_Loaded] = []
+        """The oldest comes first."""
+        self._wait(next(segments, None))
 
-def _cut(loaded: list[tuple[int, Points]], following: int | None) -> tuple[list[Points], list[tuple[int, Points]]]:
-    """Divide the loaded points into those before `following` and the rest."""
-    parts: list[Points] = []
-    rest: list[tuple[int, Points]] = []
-    for age, points in loaded:
-        at = len(points) if following is None else int(np.searchsorted(points.times, following, "left"))
-        if at:
-            parts.append(points.slice(0, at))
-        if at < len(points):
-            rest.append((age, points.slice(at, len(points))))
-    return parts, rest
+    @property
+    def held_bytes(self) -> int:
+        return sum([each.size_bytes for each in self._loaded])
+
+    def next_piece(self, max_bytes: int) -> Points | Segment | None:
+        """Merged points, or an unread segment that overlaps no other one; None at the end.
+
+        `max_bytes` limits the strings that are loaded of a segment.
+        """
+        while self._waiting and not self._has_complete_points():
+            _, _, segment = heappop(self._waiting)
+            self._wait(next(self._segments, None))
+            if not self._loaded and (not self._waiting or segment.last < self._waiting[0][0]):
+                return segment
+            if len(points := self.load(segment, max_bytes // (1 + len(self._loaded)))):
+                self._loaded.append(_Loaded(segment.age, points, retained_bytes(points)))
+                self._loaded.sort(key=lambda each: each.age)
+        return merged_points(self._take_complete_points()) if self._loaded else None
+
+    def load(self, segment: Segment, max_bytes: int) -> Points:
+        """The first points of the segment whose turn it is. Its other points come as a later piece."""
+        points, rest = segment.load(max_bytes)
+        self._wait(rest)
+        return points
+
+    def _wait(self, segment: Segment | None) -> None:
+        if segment is not None:
+            heappush(self._waiting, (segment.first, segment.age, segment))
+
+    def _has_complete_points(self) -> bool:
+        return any(each.points.times[0] < self._waiting[0][0] for each in self._loaded)
+
+    def _take_complete_points(self) -> list[Points]:
+        complete: list[Points] = []
+        rest: list[_Loaded] = []
+        for each in self._loaded:
+            points = each.points
+            count = int(points.times.searchsorted(self._waiting[0][0], "left")) if self._waiting else len(points)
+            complete.append(points.slice(0, count))
+            if count < len(points):
+                rest.append(each._replace(points=points.slice(count, len(points))))
+        self._loaded = rest
+        return complete

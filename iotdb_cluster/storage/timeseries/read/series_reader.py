@@ -4,24 +4,42 @@ from collections.abc import Callable, Iterable, Iterator
 
 import numpy as np
 
+from iotdb_cluster.storage.columns.coded_texts import text_lengths
 from iotdb_cluster.storage.columns.filters import fulfilled, is_time_range, time_bounds
-from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Values
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
-from iotdb_cluster.storage.timeseries.read.pieces import WholePart, matching_spans, pieces_in_order
+from iotdb_cluster.storage.timeseries.read.pieces import (
+    POINT_BYTES,
+    TEXT_POINT_BYTES,
+    Segment,
+    SegmentMerge,
+    WholePart,
+    matching_spans,
+    retained_bytes,
+)
 from iotdb_cluster.storage.timeseries.read.series_segments import SeriesSegments, meets
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span, spans_without, union
 
 BATCH_MAX_BYTES = 16 * 1024 * 1024
 """Limit on the values of one batch. It is below a quarter of the largest frame, so the rest of the frame fits, too."""
 
+_WALK_BYTES = 6_000
+"""The objects by which a reader keeps its place in the files."""
+
+_TESTED_SEGMENTS = 16
+"""The statistics of about so many segments are compared with a condition at once."""
+
 
 class SeriesReader:
     """Reads a series in batches, as it was when the reader was opened. For one thread at a time.
 
-    It holds the segments of one batch of files. Without `segments`, it is the empty reader of an unknown series.
+    It holds the decoded parts that it has begun, until `release`. Without `segments`, it is the empty reader of an
+    unknown series.
     """
 
     def __init__(self, segments: SeriesSegments | None = None, condition: Filter | None = None) -> None:
@@ -30,9 +48,22 @@ class SeriesReader:
         self._segments = segments
         self._needed: list[Span] | None = None
         """The ascending spans that the caller has not skipped. None stands for all times."""
-        self._pieces: Iterator[Points | WholePart] | None = None
-        self._ready: Points | None = None
+        self._file_batches: Iterator[Iterator[Segment]] | None = None
+        self._merge: SegmentMerge | None = None
+        """That of the current batch of files."""
+        self._ready: Points | Segment | None = None
+        """What the last batch has left of its last piece."""
+        self._ready_bytes = 0
+        self._next_time = LEAST_TIME
+        """All matching points before this time were returned."""
         self._on_close: list[Callable[[], None]] = []
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory that `release` would free."""
+        if self._segments is None or self._merge is None:
+            return 0
+        return _WALK_BYTES + self._ready_bytes + self._merge.held_bytes + self._segments.held_bytes
 
     def when_closed(self, action: Callable[[], None]) -> None:
         """Call `action` once, at the end of the data or when the reader is closed."""
@@ -43,7 +74,7 @@ class SeriesReader:
         if self._segments is None:
             return []
         data_type = self._segments.data_type
-        file_batches = self._segments.by_file_batch(condition)
+        file_batches = map(list, self._segments.by_file_batch(condition))
         return spans_without([span for own in file_batches for span in matching_spans(own, condition, data_type)])
 
     def skip(self, spans: Iterable[Span]) -> None:
@@ -51,85 +82,137 @@ class SeriesReader:
         self._needed = spans_without(spans)
 
     def next_batch(self, max_pairs: int, max_bytes: int = BATCH_MAX_BYTES) -> tuple[Times, Values]:
-        """The next `max_pairs` points. There are fewer only at the end, or if long texts reach `max_bytes`.
+        """The next `max_pairs` points. There are fewer only at the end, or if their memory comes near `max_bytes`.
 
-        Returns native arrays. They are empty only at the end.
+        Returns native arrays, which keep no other points in memory. They are empty only at the end.
         """
         taken: list[Points] = []
-        missing, room = max_pairs, max_bytes
-        while missing > 0 and room > 0 and (piece := self._next()) is not None:
-            points = piece.points() if isinstance(piece, WholePart) else piece
-            fitting, size = _fitting(points, missing, room)
+        count = size = 0
+        while count < max_pairs and size < max_bytes and (piece := self._next(max_bytes)) is not None:
+            # A batch rather ends before a part than within it, where `release` would have it decoded twice.
+            if taken and size + _unread_rows(piece) * size // count > max_bytes:
+                self._ready = piece
+                break
+            points = self._points_of(piece, max_bytes)
+            fitting, fitting_bytes = _fitting(points, max_pairs - count, max_bytes - size, least=0 if taken else 1)
+            if fitting:
+                taken.append(points.slice(0, fitting))
             if fitting < len(points):
                 self._ready = points.slice(fitting, len(points))
-                taken.append(points.slice(0, fitting))
+                self._ready_bytes = self._ready_bytes or retained_bytes(points)
                 break
-            missing -= fitting
-            room -= size
-            taken.append(points)
+            self._ready_bytes = 0
+            count += fitting
+            size += fitting_bytes
         if not taken:
             self.close()
             return np.empty(0, TIME), np.empty(0, TIME if self.data_type is None else NATIVE[self.data_type])
-        if len(taken) == 1:
-            return taken[0].times, taken[0].values
+        self._next_time = int(taken[-1].times[-1]) + 1
         return np.concatenate([p.times for p in taken]), np.concatenate([p.values for p in taken])
 
     def next_piece(self) -> Points | WholePart | None:
         """The next points, or a part of a file that was not read yet; None at the end."""
-        piece = self._next()
-        if piece is None:
-            self.close()
-        return piece
+        while (piece := self._next(BATCH_MAX_BYTES)) is not None:
+            if self._condition is None and isinstance(piece, Segment) and (whole := piece.whole):
+                self._next_time = whole.max_time + 1
+                return whole
+            if len(points := self._points_of(piece, BATCH_MAX_BYTES)):
+                self._next_time = int(points.times[-1]) + 1
+                return points
+        self.close()
+        return None
+
+    def release(self, resume: int | None = None) -> None:
+        """Free all that was decoded. The next read finds its place again, in the same state of the series.
+
+        With `resume`, the caller gives the points of the last piece back from that time on.
+        """
+        if resume is not None:
+            self._next_time = resume
+        if self._segments is not None:
+            self._segments.restart_at(self._next_time)
+        self._file_batches = self._merge = self._ready = None
+        self._ready_bytes = 0
 
     def close(self) -> None:
         """Release files and memory. A second call does nothing."""
-        self._pieces, self._segments = iter(()), None
-        self._ready = None
+        self._segments = None
+        self.release()
         actions, self._on_close = self._on_close, []
         for action in actions:
             action()
 
-    def _next(self) -> Points | WholePart | None:
-        """The next points that match the condition; None at the end."""
+    def _next(self, max_bytes: int) -> Points | Segment | None:
+        """The next points that match the condition, which may be none, or an unread segment. None at the end."""
         if self._ready is not None:
             ready, self._ready = self._ready, None
             return ready
-        if self._pieces is None:
-            self._pieces = _pieces_of(self._segments, self._condition, self._needed)
-        for piece in self._pieces:
-            if self._condition is None and isinstance(piece, WholePart):
-                return piece
-            points = piece.points() if isinstance(piece, WholePart) else piece
-            if self._condition is not None:
-                assert self.data_type is not None
-                points = points.where(fulfilled(self._condition, points, self.data_type))
-            if len(points):
-                return points
-        return None
+        while self._merge is None or (piece := self._merge.next_piece(max_bytes)) is None:
+            self._merge = self._next_merge()
+            if self._merge is None:
+                self._segments = self._file_batches = None
+                return None
+        return self._matching(piece) if isinstance(piece, Points) else piece
+
+    def _next_merge(self) -> SegmentMerge | None:
+        if self._segments is None:
+            return None
+        if self._file_batches is None:
+            self._file_batches = self._segments.by_file_batch(self._condition, self._needed)
+        segments = next(self._file_batches, None)
+        if segments is None:
+            return None
+        if self._condition is not None:
+            segments = _candidates(segments, self._condition, self._segments.data_type)
+        return SegmentMerge(segments)
+
+    def _points_of(self, piece: Points | Segment, max_bytes: int) -> Points:
+        if isinstance(piece, Points):
+            return piece
+        assert self._merge is not None, "it has returned the segment"
+        return self._matching(self._merge.load(piece, max_bytes))
+
+    def _matching(self, points: Points) -> Points:
+        if self._condition is None:
+            return points
+        assert self.data_type is not None
+        return points.where(fulfilled(self._condition, points, self.data_type))
 
 
-def _pieces_of(
-    segments: SeriesSegments | None, condition: Filter | None, needed: list[Span] | None
-) -> Iterator[Points | WholePart]:
-    """It is no method, because a reader in a cycle of references would release its files late."""
-    if segments is None:
-        return
-    for own in segments.by_file_batch(condition, needed):
-        if condition is None:
-            yield from pieces_in_order(own)
-        else:
-            matching = union(matching_spans(own, condition, segments.data_type))
-            yield from pieces_in_order([each for each in own if meets(matching, each.first, each.last)])
+def _candidates(segments: Iterator[Segment], condition: Filter, data_type: DataType) -> Iterator[Segment]:
+    """The segments that may have a matching point, and those that may replace one."""
+    for together in _overlapping_together(segments):
+        matching = union(matching_spans(together, condition, data_type))
+        yield from [each for each in together if meets(matching, each.first, each.last)]
 
 
-def _fitting(points: Points, most: int, room: int) -> tuple[int, int]:
-    """How many points fit, at least one, and the size of their texts. Numbers count as size 0."""
-    count = min(len(points), most)
-    if points.values.dtype != object:
-        return count, 0
-    ends = np.cumsum(np.fromiter(map(len, points.values[:count]), dtype=np.int64, count=count))
-    fitting = max(1, int(np.searchsorted(ends, room, "right")))
-    return fitting, int(ends[fitting - 1])
+def _overlapping_together(segments: Iterator[Segment]) -> Iterator[list[Segment]]:
+    """Divide segments that are sorted by their first times into short lists without a common time."""
+    together: list[Segment] = []
+    last = LEAST_TIME
+    for segment in segments:
+        if len(together) >= _TESTED_SEGMENTS and segment.first > last:
+            yield together
+            together = []
+        together.append(segment)
+        last = max(last, segment.last)
+    yield together
+
+
+def _unread_rows(piece: Points | Segment) -> int:
+    """The rows that must be decoded for a piece."""
+    return piece.source.part.rows if isinstance(piece, Segment) and isinstance(piece.source, WholePart) else 0
+
+
+def _fitting(points: Points, most: int, room: int, *, least: int) -> tuple[int, int]:
+    """How many points fit into so many bytes, and their size. The first `least` ones always do."""
+    is_text = points.values.dtype.hasobject
+    count = min(len(points), most, max(least, room // (TEXT_POINT_BYTES if is_text else POINT_BYTES)))
+    if not is_text:
+        return count, count * POINT_BYTES
+    sizes = TEXT_POINT_BYTES + text_lengths(Column(points.values[:count]))
+    count = min(count, max(least, int(sizes.cumsum().searchsorted(room, "right"))))
+    return count, int(sizes[:count].sum())
 
 
 def open_reader(view: SeriesView, access: FileAccess, condition: Filter | None) -> SeriesReader:

@@ -1,11 +1,12 @@
 """Finds the points of one series in the files and the memory of a view, one batch of files after the other."""
 
-from bisect import bisect_left
-from collections.abc import Iterator, Sequence
-from itertools import product
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from heapq import heappop, heappush
 from math import inf
 from operator import itemgetter
 
+from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.storage.timeseries.memory.deletions import spans_left
@@ -18,6 +19,7 @@ from iotdb_cluster.storage.timeseries.read.timeline import FileBatch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import WideningReader
 from iotdb_cluster.storage.timeseries.summaries.silence import WantedPoints
 from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import former_types
@@ -25,34 +27,86 @@ from iotdb_cluster.types.widening import former_types
 Point = tuple[int, Value]
 """Time and value."""
 
+_Source = tuple[int, Iterator[Segment]]
+"""A time before which a file or a memory table has no point, and its segments in order of time."""
+
 _FIRST_FILES = 2
 """Many readers want only the first or the last points of their range. So they begin with a short batch."""
 
 
 class SeriesSegments:
-    """The segments of a series between two times, both included."""
+    """The segments of a series between two times, both included. A file is opened when its first time is reached."""
+
+    __slots__ = ("_access", "_first", "_in_memory", "_last", "_memory_first", "_view", "data_type")
 
     def __init__(self, view: SeriesView, access: FileAccess, first: int, last: int) -> None:
         self.data_type = view.data_type
         self._view = view
         self._access = access
-        self._span = first, last
-        self._in_memory = [memory.points(first, last) for memory in view.memory]
+        self._first = first
+        self._last = last
+        self._in_memory: list[Points] | None = None
+        """The points of each memory table. None while they are not needed."""
+        self._memory_first = LEAST_TIME
+        """No memory table has an earlier point."""
 
-    def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[list[Segment]]:
-        """A list for each batch, with the segments that meet one of the ascending `needed` spans, or with all.
+    @property
+    def held_bytes(self) -> int:
+        """The content of strings does not count, because it belongs to the memory tables."""
+        return sum([points.times.nbytes + points.values.nbytes for points in self._in_memory or ()])
+
+    def restart_at(self, time: int) -> None:
+        """Free what was read. The next call of `by_file_batch` leaves out the points before a time."""
+        self._first = max(self._first, time)
+        self._in_memory = None
+
+    def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[Iterator[Segment]]:
+        """The segments of each batch by their first times: those that meet one of the ascending `needed` spans, or all.
 
         Files are left out where summaries show that no point matches `values`.
         """
-        for batch in file_batches_of(self._view, *self._span, values=values):
-            files = batch.files
-            if needed is not None:
-                files = [file for file in files if meets(needed, file.min_time, file.max_time)]
-            segments = list(file_segments(self._view, self._access, batch._replace(files=files)))
-            for age, all_points in enumerate(self._in_memory, len(files)):
-                if len(points := all_points.between(batch.first, batch.last)):
-                    segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, points))
-            yield segments if needed is None else [each for each in segments if meets(needed, each.first, each.last)]
+        for batch in file_batches_of(self._view, self._first, self._last, values=values):
+            segments = _by_first_time(self._sources_of(batch, needed))
+            yield segments if needed is None else (each for each in segments if meets(needed, each.first, each.last))
+
+    def _sources_of(self, batch: FileBatch, needed: Sequence[Span] | None) -> Iterator[_Source]:
+        files = batch.files
+        starts = [file.min_time for file in files] + [self._memory_first] * len(self._view.memory)
+        for age in sorted(range(len(starts)), key=starts.__getitem__):
+            if age >= len(files):
+                yield starts[age], self._memory_segments(age - len(files), age, batch)
+            elif needed is None or meets(needed, files[age].min_time, files[age].max_time):
+                yield starts[age], file_segments(self._view, self._access, files[age], (batch.first, batch.last), age)
+
+    def _memory_segments(self, table: int, age: int, batch: FileBatch) -> Iterator[Segment]:
+        if self._memory_first > batch.last:
+            return
+        if self._in_memory is None:
+            self._in_memory = [memory.points(self._first, self._last) for memory in self._view.memory]
+            firsts = [int(points.times[0]) for points in self._in_memory if len(points)]
+            self._memory_first = min(firsts, default=self._last + 1)
+        if len(points := self._in_memory[table].between(batch.first, batch.last)):
+            yield Segment(int(points.times[0]), int(points.times[-1]), age, points)
+
+
+def _by_first_time(sources: Iterable[_Source]) -> Iterator[Segment]:
+    """Merge the segments of sources that are sorted by their times. Unlike `heapq.merge`, it begins each one late."""
+    begun: list[tuple[int, int, Segment, Iterator[Segment]]] = []
+
+    def advance(segments: Iterator[Segment]) -> None:
+        if (segment := next(segments, None)) is not None:
+            heappush(begun, (segment.first, segment.age, segment, segments))
+
+    def before(time: float) -> Iterator[Segment]:
+        while begun and begun[0][0] < time:
+            _, _, segment, rest = heappop(begun)
+            yield segment
+            advance(rest)
+
+    for start, segments in sources:
+        yield from before(start)
+        advance(segments)
+    yield from before(inf)
 
 
 def meets(spans: Sequence[Span], first: int, last: int) -> bool:
@@ -73,19 +127,18 @@ def file_batches_of(
     return timeline.walk(first, last, wanted, newest_first=newest_first, first_files=_FIRST_FILES)
 
 
-def file_segments(view: SeriesView, access: FileAccess, batch: FileBatch) -> Iterator[Segment]:
-    """The parts of the files of a batch in which the series has points, each with the times of it that count."""
-    for age, file in enumerate(batch.files):
-        spans = spans_left(view.deletions, file.clean, batch.first, batch.last)
-        if not meets(spans, file.min_time, file.max_time):
-            continue
-        index = access.index_of(file).for_device(view.device)
-        if _has_series(view, index):
-            reader = _reader_of(view, access, file, index)
-            for (low, high), part in product(spans, _parts_with_values(view, index)):
-                if part.max_time >= low and part.min_time <= high:
-                    whole = WholePart(reader, part, view.measurement)
-                    yield Segment(max(part.min_time, low), min(part.max_time, high), age, whole)
+def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Span, age: int = 0) -> Iterator[Segment]:
+    """The parts of a file in which the series has points during a span, each with the times of it that count."""
+    spans = spans_left(view.deletions, file.clean, *span)
+    if not meets(spans, file.min_time, file.max_time):
+        return
+    index = access.index_of(file).for_device(view.device)
+    if _has_series(view, index):
+        reader = _reader_of(view, access, file, index)
+        for low, high in spans:
+            for part in _parts_with_values(view, index, _parts_between(view, index, low, high)):
+                whole = WholePart(reader, part, view.measurement)
+                yield Segment(max(part.min_time, low), min(part.max_time, high), age, whole)
 
 
 def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> Point | None:
@@ -122,21 +175,10 @@ def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: i
     if not _has_series(view, index):
         return None
     reader = _reader_of(view, access, file, index)
-    for span in reversed(spans):
-        point = _last_in_span(reader, _parts_with_values(view, index), view, span)
-        if point is not None:
-            return point
-    return None
-
-
-def _last_in_span(reader: FileReader, parts: list[Part], view: SeriesView, span: Span) -> Point | None:
-    low, high = span
-    for part in reversed(parts):
-        if part.max_time < low:
-            break
-        if part.min_time <= high:
-            # A client that asks for one time usually asks for the next one, too. No statistics have the last string.
-            keep = low == high or view.data_type is DataType.TEXT
+    for low, high in reversed(spans):
+        # A client that asks for one time usually asks for the next one, too. No statistics have the last string.
+        keep = low == high or view.data_type is DataType.TEXT
+        for part in _parts_with_values(view, index, reversed(_parts_between(view, index, low, high))):
             point = WholePart(reader, part, view.measurement).last_between(low, high, keep=keep)
             if point is not None:
                 return point
@@ -158,6 +200,20 @@ def _reader_of(view: SeriesView, access: FileAccess, file: DataFile, index: File
     return FileReader(access, file, index)
 
 
-def _parts_with_values(view: SeriesView, index: FileIndex) -> list[Part]:
-    """The parts of the device in which the series has a value, in order of time. A device may write it rarely."""
-    return [part for part in index.parts_of(view.device) if index.fill_of(part, view.measurement) != Fill.NONE]
+def _parts_between(view: SeriesView, index: FileIndex, first: int, last: int) -> range:
+    """The positions of the parts of the device that meet a range, in order of time."""
+    at = bisect_left(index.devices, view.device)
+    if index.devices[at : at + 1] != (view.device,):
+        return range(0)
+    own = range(index.part_starts.at(at), index.part_starts.at(at + 1))
+    low = bisect_left(own, first, key=index.parts.max_time.at)
+    high = bisect_right(own, last, key=index.parts.min_time.at)
+    return own[low:high]
+
+
+def _parts_with_values(view: SeriesView, index: FileIndex, positions: Iterable[int]) -> Iterator[Part]:
+    """Those of some parts in which the series has a value. A device may write it rarely."""
+    for position in positions:
+        (part,) = index.parts.listed(position, position + 1)
+        if index.fill_of(part, view.measurement) != Fill.NONE:
+            yield part

@@ -1,0 +1,38 @@
+"""Divides a query's memory among the series that it reads together (docs/internals/reads.md, "Memory")."""
+
+from iotdb_cluster.server.query.context import Guard
+
+_READERS_DIVISOR = 3
+"""Readers get a third of the free memory. The rest is for the row group in decoding, for joined rows and for a page."""
+
+_LEAST_SERIES_BYTES = 256
+"""A series gets room for a few points even if nothing is free. So a query at its limit fails, and does not crawl."""
+
+
+class ReaderMemory:
+    """What the readers of one stream of rows hold, and what they may hold.
+
+    The share shrinks while other operators grow. So reading ahead never takes the memory that a sort needs.
+    """
+
+    def __init__(self, guard: Guard, series_count: int, most_bytes: int | None = None) -> None:
+        """`series_count` includes the series of other streams that are open at the same time.
+
+        `most_bytes` is the share that another node has allotted, if the rows are read for its query.
+        """
+        self.guard = guard
+        self._series_count = max(1, series_count)
+        self._most_bytes = most_bytes
+        self._held_bytes = 0
+
+    def share_of(self, series_count: int) -> int:
+        """The bytes that the readers of so many series may hold."""
+        of_all = (self.guard.spare_bytes + self._held_bytes) // _READERS_DIVISOR
+        if self._most_bytes is not None:
+            of_all = min(of_all, self._most_bytes)
+        return series_count * max(_LEAST_SERIES_BYTES, of_all // self._series_count)
+
+    def add(self, size_bytes: int) -> None:
+        """Count more bytes, or fewer for a negative number. Raises an error of the guard above the query's limit."""
+        self._held_bytes += size_bytes
+        self.guard.track_memory(self, self._held_bytes)
