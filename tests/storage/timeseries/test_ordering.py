@@ -321,6 +321,19 @@ def test_a_job_for_some_late_files_lifts_no_old_point_over_the_others(most_bytes
     assert expected == all_points(bench)
 
 
+def test_a_job_for_one_late_file_takes_all_files_that_a_chain_joins_to_it():
+    """The second late file shares only a tile with the first. The third would lift that tile's old point over it."""
+    bench = pumps(tile_cells=32, compacted_max_cells=1, compact_at_tiers=100)
+    order(bench)
+    for pump, time, value in [("pump0", 17, -1), ("pump1", 20, -2), ("pump0", 17, -3)]:
+        overwrite(bench, pump, time, value)
+        bench.flush()
+    expected = all_points(bench)
+    bench.store.jobs.begin_sweep()
+    assert order(bench, most_bytes=1)
+    assert expected == all_points(bench)
+
+
 def test_the_checksum_of_a_span_with_a_late_point_reads_only_its_tile():
     bench, unordered = pumps(), pumps()
     order(bench)

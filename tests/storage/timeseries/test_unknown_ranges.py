@@ -42,7 +42,7 @@ class Group:
         self.helper = replica(days_per_flush=2)
         self.receiver = Bench(MemoryDisk(), StoreSettings())
 
-    def copy(self, *, has_helper=True, outvoted=None):
+    def copy(self, *, has_helper=True, outvoted=None, change_helper=lambda offer: offer):
         """Return the hash of the receiver's points after a start."""
         nodes = {2: Source(self.leader.store, self.leader.disk, 2), 3: Source(self.helper.store, self.helper.disk, 3)}
         peers = SimpleNamespace(read_file=lambda node, *rest: nodes[node.identifier].read_file(node, *rest))
@@ -56,7 +56,7 @@ class Group:
             offer = RemoteHistory.of(of_leader, nodes[2].list_periods)
             if outvoted is not None:
                 offer = replace(offer, unknown=(UnknownRange("root.sg", *outvoted, UnknownCause.OUTVOTED),))
-            helpers = [at_hand(RemoteHistory.of(of_helper, nodes[3].list_periods))] if has_helper else []
+            helpers = [at_hand(change_helper(RemoteHistory.of(of_helper, nodes[3].list_periods)))] if has_helper else []
             drive(run(offer, helpers), MonotonicClock())
         self.receiver.reopen()
         return content_hash(self.receiver.store)
@@ -100,6 +100,21 @@ def test_a_later_helper_does_not_serve_after_a_widening():
     go_on(group.helper, WidenPlan(f"{DEVICES[0]}.s", DataType.INT64, WidenStep.FINISH, ""))
     with pytest.raises(PathNotFound):
         group.copy()
+
+
+def test_a_helper_with_another_generation_of_the_database_does_not_serve():
+    """The database was dropped and created again. Its epochs say nothing about the one before it."""
+
+    def with_next_generation(offer):
+        databases = tuple(replace(each, generation=each.generation + 1) for each in offer.manifest.databases)
+        return replace(offer, manifest=replace(offer.manifest, databases=databases))
+
+    group = Group()
+    expected = content_hash(group.leader.store)
+    lose_day(group.leader, 2)
+    with pytest.raises(PathNotFound):
+        group.copy(change_helper=with_next_generation)
+    assert expected == group.copy()
 
 
 @pytest.mark.parametrize("value", [1, 7], ids=["equal", "other"])
