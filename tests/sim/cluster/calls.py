@@ -22,6 +22,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.protocol.rpc.dispatch import Service
 from iotdb_cluster.protocol.rpc.patience import PROGRESS_BYTES
 from iotdb_cluster.protocol.wire.codec import ApplicationError, Codec
+from iotdb_cluster.types.introduction import Introduction
 from tests.sim.cluster.network import Network, Place
 from tests.sim.cluster.scheduler import Act
 
@@ -221,8 +222,8 @@ class Connection:
         self._waiting: dict[int, _Call] = {}
         self._opened: tuple[int, SimConnection] | None = None
         self.is_broken = False
-        self.was_introduced = False
-        """For whoever says `hello` first."""
+        self.peer: Introduction | None = None
+        """The response to `hello`, once both sides have proved who they are."""
 
     def call(
         self,

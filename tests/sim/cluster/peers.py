@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from iotdb_cluster.clock import Clock, OnProgress, RequestProgress
@@ -54,6 +55,8 @@ class SimTransport:
         """Call over a connection of its own, kept for the next one when all went well."""
         pending: Pending[Any] = Pending()
         free = self._free.setdefault((to, port), [])
+        while free and self.is_outdated(free[-1]):
+            free.pop().close()
         connection = free.pop() if free else self.connect(to, port)
 
         def done(result: Any) -> None:
@@ -133,6 +136,10 @@ class SimTransport:
         number = to.meta_port if port is Port.META else to.data_port
         return self._caller.connect(to.ip, number, SERVICES[port])
 
+    def is_outdated(self, connection: Connection) -> bool:
+        """Like `Connector.is_outdated`."""
+        return connection.peer is not None and self._introductions().has_started_again(connection.peer)
+
     def introduced(
         self,
         connection: Connection,
@@ -164,17 +171,17 @@ class SimTransport:
                 connection.close()
                 on_done(Unreachable(fault))
                 return
-            connection.call("prove", (proof,), timeout_ms, proven)
+            connection.call("prove", (proof,), timeout_ms, partial(proven, peer))
 
-        def proven(answer: Any) -> None:
+        def proven(peer: Introduction, answer: Any) -> None:
             if isinstance(answer, Exception):
                 connection.close()
                 on_done(Unreachable(f"{to} did not take the proof: {answer}"))
                 return
-            connection.was_introduced = True
+            connection.peer = peer
             go_on()
 
-        if connection.was_introduced:
+        if connection.peer is not None:
             go_on()
         else:
             greeting = Greeting(self._secret, self._introductions().own())
@@ -205,6 +212,8 @@ class _LaneQueue:
             return
         self._is_busy = True
         build, timeout_ms, on_done, on_progress = self.waiting.popleft()
+        if self._connection is not None and self._transport.is_outdated(self._connection):
+            self._connection.close()
         if self._connection is None or self._connection.is_broken:
             self._connection = self._transport.connect(self._to, self._port)
 

@@ -142,6 +142,13 @@ class Introductions:
         """The last response that `believe` has accepted for a node."""
         return self._believed.get(node)
 
+    def has_started_again(self, shown: Introduction) -> bool:
+        """True if a later start is known of the node that has given this response.
+
+        The connection of that response is dead then. It may look open, because a machine's reset sends no packet.
+        """
+        return any(start.count > shown.start.count for start in self._known_starts(shown.node.identifier))
+
     def needs_call_back(self, caller: Introduction) -> bool:
         """True if a caller claims to be a member, with a start that its registered address has not shown."""
         identifier = caller.node.identifier

@@ -104,6 +104,8 @@ class _LaneThread:
 
     def _send_now(self, connection: PeerConnection, call: QueuedCall) -> bool:
         """Send a call without waiting. False if the thread of the lane should try, and report the error."""
+        if self._connector.is_outdated(connection):
+            return False
         try:
             call.begun = connection.begin_call(*call.build())
         except Exception:  # noqa: BLE001 - see above
@@ -157,6 +159,8 @@ class _LaneThread:
         try:
             if call.begun is None and self._connector.now_ms() >= call.ends_at_ms:
                 raise Unreachable(f"the call was queued until its time was over; {self.key[0]} was not called")
+            if call.begun is None and self._connection is not None and self._connector.is_outdated(self._connection):
+                self._drop()
             connection = self._connection or self._connect(call.ends_at_ms)
             if call.begun is None:
                 call.begun = connection.begin_call(*call.build())

@@ -78,6 +78,10 @@ class Connector:
             log.info("peer_reached", peer=str(to), port=port.value)
         return connection
 
+    def is_outdated(self, connection: PeerConnection) -> bool:
+        """True if a connection leads to an earlier start of its node. A call on it would have an unknown outcome."""
+        return self.introductions().has_started_again(connection.peer)
+
     def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int, timeout_ms: int) -> Any:
         """Wait for the answer to a call of a lane; raises its error."""
         answer = connection.end_call(call, timeout_ms, timeout_ms - self.left_ms(ends_at_ms))

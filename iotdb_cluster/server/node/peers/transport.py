@@ -104,6 +104,9 @@ class PeerTransport:
     ) -> tuple[PeerConnection, int]:
         """Send on an idle connection. If it turns out to be closed, nothing was sent, so try another one."""
         while (connection := self._take_idle(place)) is not None:
+            if self._connector.is_outdated(connection):
+                connection.close()
+                continue
             connection.on_progress = on_progress
             try:
                 return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))

@@ -68,6 +68,9 @@ class Names:
         found = peer.node.identifier
         return None if found == expected else f"{found} answers where {expected} was expected"
 
+    def has_started_again(self, shown: Introduction) -> bool:
+        return False
+
 
 @dataclass
 class Peer:
@@ -80,6 +83,7 @@ class Peer:
     knows_hello: bool = True
     secret: bytes = SECRET
     proofs: int = 0
+    starts: int = 1
     connection: Any = None
 
     def table(self) -> dict[str, Callable[..., Any]]:
@@ -88,7 +92,7 @@ class Peer:
 
     def hello(self, request: Any, connection: Any) -> Any:
         self.hellos.append(connection.id)
-        own = introduction_of(self.identifier)
+        own = replace(introduction_of(self.identifier), start=Start(self.starts, 2))
         connection.handshake = Handshake(self.secret, request.nonce, new_nonce()), introduction_of(1).node
         handshake, _ = connection.handshake
         return structs.HelloAnswer(
@@ -438,6 +442,20 @@ def test_a_node_that_restarted_is_called_over_a_new_connection_not_over_the_dead
             assert 1 == made.call(to, Port.META, "timeoutNow", arguments(1), TIME_MS).wait()
         with pytest.raises(Unreachable):
             made.call(to, Port.META, "timeoutNow", arguments(2), TIME_MS).wait()
+
+
+def test_no_call_uses_a_connection_to_an_earlier_start(monkeypatch):
+    """After a machine's reset, its connections look open until a call is lost on them."""
+    with peer_and_transport() as (peer, to, made):
+        monkeypatch.setattr(Names, "has_started_again", lambda names, shown: shown.start.count < peer.starts)
+        outcomes = Outcomes()
+        for starts, connections in [(1, 2), (1, 2), (2, 4), (2, 4)]:
+            peer.starts = starts
+            made.call(to, Port.META, "timeoutNow", arguments(starts), TIME_MS).wait()
+            send(made, to, starts, outcomes)
+            outcomes.wait(1)
+            assert connections == len(peer.hellos)
+        assert [1] * 4 + [2] * 4 == peer.seen
 
 
 def test_a_peer_that_dies_behind_a_call_leaves_its_outcome_unknown() -> None:
