@@ -46,6 +46,14 @@ def summed_by_wait(spaces: Iterable[WaitingSpace]) -> tuple[WaitingSpace, ...]:
     return tuple(sums[wait] for wait in Wait if wait in sums)
 
 
+@dataclass(frozen=True, slots=True)
+class DirectorySize:
+    own_bytes: int = 0
+    """Deleting the directory frees so much."""
+    linked_bytes: int = 0
+    """The size of its files that have a hard link elsewhere. Deleting either name frees nothing."""
+
+
 class AppendFile(Protocol):
     """A file that grows at its end. Data is durable only after `sync` has returned."""
 
@@ -89,6 +97,9 @@ class Disk(Protocol):
 
     def size(self, path: str) -> int:
         """Length of a file."""
+
+    def directory_size(self, path: str) -> DirectorySize:
+        """Add up the files below a directory. It leaves out what it cannot read, because the sum is only advice."""
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """At most `length` bytes from `offset`; fewer at the end of the file."""

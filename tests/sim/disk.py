@@ -15,7 +15,7 @@ from typing import BinaryIO
 
 from iotdb_cluster.errors import StorageFailure
 from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
-from iotdb_cluster.types.disk import Bytes
+from iotdb_cluster.types.disk import Bytes, DirectorySize
 
 
 class SimulatedCrash(BaseException):
@@ -308,6 +308,12 @@ class SimDisk:
         """Bytes of a file."""
         file = self._file(path)
         return max(len(file.content), len(file.old))
+
+    def directory_size(self, path: str) -> DirectorySize:
+        inside = {id(file): self.size(name) for name, file in self._files.items() if name.startswith(f"{path}/")}
+        outside = {id(file) for name, file in self._files.items() if not name.startswith(f"{path}/")}
+        linked_bytes = sum(inside[file] for file in inside.keys() & outside)
+        return DirectorySize(sum(inside.values()) - linked_bytes, linked_bytes)
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """Bytes of a file from `offset`, at most `length`; fewer at its end."""

@@ -238,6 +238,7 @@ class ClusterNode:
             start_files=self._controllers.start_files.reports(),
             disputed_groups=self._controllers.replicas.disputed_groups,
             purge_waits_ms=self._controllers.loop.purges.waits_ms(self.context.clock.now_ms()),
+            kept_directories=self._controllers.kept_directories.sizes(),
             name_troubles=self._name_troubles(),
             snapshots=self._controllers.maker.hooks.receiver.reports(),
             unavailable_ranges=self._controllers.repairs.unavailable_ranges(),

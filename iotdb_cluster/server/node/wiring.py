@@ -28,11 +28,13 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.server.node.reports.kept_directories import KeptDirectories
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.series_report import series_bytes
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.storage.timeseries.parquet.read_caches import NodeCaches
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.identity import Node
 
 
@@ -101,6 +103,8 @@ class Controllers:
         )
         self.move_progress = MoveProgress(cluster, groups, self.copies)
         self.move_targets = MoveTargets(cluster, groups)
+        low_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).low_bytes
+        self.kept_directories = KeptDirectories(context.disk, context.clock, low_bytes)
         self.readiness = Readiness(*shared)
         own_zone = OwnZone(context, cluster)
         for part in (self.loop, own_zone, self.move_progress, self.move_targets, self.readiness):

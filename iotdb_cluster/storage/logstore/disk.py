@@ -8,8 +8,9 @@ import os
 import re
 import shutil
 import stat
+from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
@@ -18,7 +19,7 @@ from iotdb_cluster.errors import StartRefused, StorageFailure
 from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
 from iotdb_cluster.system.free_space import NO_SPACE
-from iotdb_cluster.types.disk import Bytes
+from iotdb_cluster.types.disk import Bytes, DirectorySize
 
 LOCK_FILE = "lock"
 PRIVATE_DIRECTORY = "raft"
@@ -227,6 +228,19 @@ class RealDisk:
     def size(self, path: str) -> int:
         with _as_storage_failure("size", path):
             return os.stat(self._at(path)).st_size
+
+    def directory_size(self, path: str) -> DirectorySize:
+        files: dict[int, os.stat_result] = {}
+        name_counts = Counter[int]()
+        for directory, _, names in os.walk(self._at(path)):
+            for name in names:
+                # A person may be deleting the directory.
+                with suppress(OSError):
+                    file = os.lstat(os.path.join(directory, name))
+                    files[file.st_ino] = file
+                    name_counts[file.st_ino] += 1
+        linked_bytes = sum(file.st_size for inode, file in files.items() if file.st_nlink > name_counts[inode])
+        return DirectorySize(sum(file.st_size for file in files.values()) - linked_bytes, linked_bytes)
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """At most `length` bytes from `offset`; fewer at the end of the file."""

@@ -22,9 +22,14 @@ def has_files_of_node(disk: Disk) -> bool:
     return any(map(disk.exists, OWN_FILES))
 
 
+def earlier_nodes(disk: Disk) -> list[str]:
+    """The directories of all earlier nodes."""
+    return [name for name in disk.list_directory("") if _EARLIER_NODE.fullmatch(name)]
+
+
 def earlier_stores(disk: Disk) -> list[str]:
     """The directories of the data groups of all earlier nodes."""
-    parents = [f"{name}/data" for name in disk.list_directory("") if _EARLIER_NODE.fullmatch(name)]
+    parents = [f"{name}/data" for name in earlier_nodes(disk)]
     stores = [(parent, name) for parent in filter(disk.exists, parents) for name in disk.list_directory(parent)]
     return [f"{parent}/{name}" for parent, name in stores if name.removeprefix("-").isdecimal()]
 

@@ -13,7 +13,7 @@ from typing import Any, TypeVar, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.buckets import bucket_of
-from iotdb_cluster.types.disk import WaitingSpace
+from iotdb_cluster.types.disk import DirectorySize, WaitingSpace
 from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
@@ -552,6 +552,8 @@ class Report:
     failed_flushes: tuple[FailedJobReport, ...] = ()
     pending_files: dict[str, int] = field(default_factory=dict)
     """About how many data files wait for each kind of background work. Empty before 0.9."""
+    kept_directories: dict[str, DirectorySize] = field(default_factory=dict)
+    """While the disk is low, the sizes of `left-*` and `damaged`, by name."""
 
     @property
     def meta(self) -> GroupReport | None:

@@ -1,13 +1,13 @@
 """Disks that are full or nearly so, and the deleted points that still take space there."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.disk import Wait, WaitingSpace
+from iotdb_cluster.types.disk import DirectorySize, Wait, WaitingSpace
 from iotdb_cluster.types.disk_floors import DiskFloors
-from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB, size_text
 from iotdb_cluster.types.status.report import Report
 
 _REMEDY = (
@@ -38,11 +38,24 @@ def _room(report: Report, survey: Survey) -> str:
     sentences = [f"{free}, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}."]
     if report.is_disk_overstated:
         sentences.append("df shows more, but the file system refuses that space: look for a quota.")
+    sentences += _kept(report.kept_directories)
     sentences += map(_waiting, report.waiting_space)
     # Nobody should delete more while it is unknown what the last deletion has gained.
     is_pending = any(_is_pending(space) for space in report.waiting_space)
     sentences += ["Delete no more until that is done."] if is_pending else _remedy(survey.newest)
     return " ".join(sentences)
+
+
+def _kept(directories: Mapping[str, DirectorySize]) -> Iterator[str]:
+    """Name the directories that only a person deletes. Their hard links also keep the room of expired files."""
+    sizes = {name: size for name, size in directories.items() if size != DirectorySize()}
+    for name, size in sizes.items():
+        text = f"{name}/ in its data directory takes {size_text(size.own_bytes)}"
+        if size.linked_bytes:
+            text += f", and keeps another {size_text(size.linked_bytes)} from being freed later"
+        yield f"{text}."
+    if sizes:
+        yield "These files may be the only copy of some points: move them to another disk, or see docs/recovery.md."
 
 
 def _remedy(cluster: Report) -> Iterator[str]:

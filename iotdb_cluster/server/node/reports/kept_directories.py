@@ -1,0 +1,31 @@
+"""Measures the directories that only a person deletes, so that `status` can name them when the disk is low."""
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.storage.logstore.earlier_node import earlier_nodes
+from iotdb_cluster.storage.timeseries.parquet.aside import ASIDE_DIRECTORY
+from iotdb_cluster.types.disk import DirectorySize, Disk
+
+MEASURE_EVERY_MS = 60_000
+"""An earlier node may have left years of files, and reports are frequent."""
+
+
+class KeptDirectories:
+    """`left-*` and `damaged`. For any thread."""
+
+    def __init__(self, disk: Disk, clock: Clock, low_bytes: int) -> None:
+        self._disk = disk
+        self._clock = clock
+        self._low_bytes = low_bytes
+        self._sizes: dict[str, DirectorySize] = {}
+        self._measure_at_ms = 0
+
+    def sizes(self) -> dict[str, DirectorySize]:
+        """Return their sizes by name, if the disk is low. A deleted directory is left out at once."""
+        if self._disk.free_bytes() >= self._low_bytes:
+            return {}
+        names = list(filter(self._disk.exists, [*earlier_nodes(self._disk), ASIDE_DIRECTORY]))
+        now_ms = self._clock.now_ms()
+        if names != list(self._sizes) or now_ms >= self._measure_at_ms:
+            self._measure_at_ms = now_ms + MEASURE_EVERY_MS
+            self._sizes = {name: self._disk.directory_size(name) for name in names}
+        return self._sizes
