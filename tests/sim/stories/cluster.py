@@ -95,9 +95,10 @@ class Cluster(MovingScene):
         self.wait_until(lambda: not node.is_alive, "the node does not stop")
 
     def kill(self, node, *, power_loss=False):
-        """The others learn at once that their connections have ended. So no later write has an unknown outcome."""
+        """If only the process dies, the others learn at once that their connections have ended. A reset is silent."""
         node.crash(power_loss=power_loss)
-        node.clean_stops.add(node.incarnation - 1)
+        if not power_loss:
+            node.clean_stops.add(node.incarnation - 1)
 
     def make_room(self):
         for node in self.nodes:

@@ -171,9 +171,7 @@ class WrongValue(_ReplicaFault):
             self.meanwhile.play(run)
             # Nodes pause before they call a peer again that was off.
             cluster.run_ms(3_000)
-        # The first call to a restarted node may use a connection from before. The person then asks once more.
-        if silent_nodes(Calls(cluster)):
-            assert {} == silent_nodes(Calls(cluster))
+        assert {} == silent_nodes(Calls(cluster))
         shown = shown_differences(Calls(cluster))
         compare("the shown differences", {(self.series, time): True}, dict.fromkeys(shown, True))
         take_side(Calls(cluster), others[0].node.context.me.identifier)

@@ -76,8 +76,8 @@ class Setup:
 
     @classmethod
     def draw(cls, random: Random):
-        # A step costs about as much again for each replica, and most rules of the storage need only one.
-        nodes, replicas = random.choices([(1, 1), (2, 1), (1, 2), (2, 2), (3, 3)], [24, 4, 1, 1, 3])[0]
+        # A step costs about as much again for each replica, but copies, repairs and verdicts need three.
+        nodes, replicas = random.choices([(1, 1), (2, 1), (1, 2), (2, 2), (3, 3)], [24, 4, 1, 1, 15])[0]
         choices = LIMITS | COSTLY_LIMITS if random.random() < 0.2 else LIMITS
         limits = {name: random.choice((None, *values)) for name, values in choices.items()}
         seed = random.randrange(1_000)
