@@ -1,12 +1,12 @@
 """The results of requests about many devices: their kinds, and pages of their rows."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, joined_column
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceKind
@@ -39,3 +39,32 @@ class DevicePage:
     columns: Mapping[ColumnKey, Column]
     resume: int | None = None
     """The last of the devices may have more rows, from this time on. With an aggregation, all devices may."""
+
+    @property
+    def size_bytes(self) -> int:
+        return self.counts.nbytes + self.times.nbytes + sum(column.size_bytes for column in self.columns.values())
+
+    @property
+    def device_of_rows(self) -> NDArray[np.intp]:
+        return np.arange(len(self.counts)).repeat(self.counts)
+
+    def between(self, first: int, last: int) -> "DevicePage":
+        """Return the rows from one time to another, both included, as a page that has no further rows."""
+        is_kept = (first <= self.times) & (self.times <= last)
+        if is_kept.all():
+            return replace(self, resume=None)
+        counts = np.bincount(self.device_of_rows[is_kept], minlength=len(self.counts)).astype(ENDS)
+        columns = {key: column.where(is_kept) for key, column in self.columns.items()}
+        return DevicePage(counts, self.times[is_kept], columns)
+
+
+def joined_pages(pages: Sequence[DevicePage], *, resume: int | None) -> DevicePage:
+    """Join pages of the same devices whose times follow each other. Those with rows must have the same columns."""
+    filled = [page for page in pages if len(page.times)] or pages[:1]
+    if len(filled) == 1:
+        return replace(filled[0], resume=resume)
+    order = np.concatenate([page.device_of_rows for page in filled]).argsort(kind="stable")
+    slices = [(page.columns, 0, len(page.times)) for page in filled]
+    columns = {key: Column(*joined_column(slices, key)).where(order) for key in filled[0].columns}
+    counts = np.sum([page.counts for page in filled], axis=0, dtype=ENDS)
+    return DevicePage(counts, np.concatenate([page.times for page in filled])[order], columns, resume)

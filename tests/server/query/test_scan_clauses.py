@@ -64,9 +64,14 @@ def rows_of(model):
 
 
 class QueriedWorld(World):
+    panels = ()
+    """The last scans with windows. They are repeated after the next changes."""
+
     def check(self):
         random = self.random
         rows = rows_of(self.model)
+        for scan, limits in self.panels:
+            check_answer(scan, rows, answer_of(self.store, scan, limits))
         for _ in range(5):
             devices = random.sample([*DEVICES[:3], "root.a.unknown"], random.randint(2, 4))
             times = random.choice([EVER, (0, 23), sorted(random.choices(TIMES, k=2))])
@@ -75,6 +80,8 @@ class QueriedWorld(World):
             scan = with_random_clauses(random, scan, rows)
             limits = PageLimits(random.choice([1, 30, 100, 10_000, 10_000]), text_bytes=random.choice([50, 10_000]))
             check_answer(scan, rows, answer_of(self.store, scan, limits))
+            if scan.aggregation is not None and scan.aggregation.width:
+                self.panels = [(scan, limits), *self.panels[:1]]
 
 
 @pytest.mark.slow

@@ -76,20 +76,6 @@ class Grid:
         """The last time that can lie in a window."""
         return GREATEST_TIME if self.windows is None else self.windows.end
 
-    @property
-    def phase(self) -> tuple[int, int, int] | None:
-        """The first start at or after time 0, the length and the step of the windows.
-
-        Queries with the same phase divide time in the same way, so they can share cached results.
-        """
-        windows = self.windows
-        return None if windows is None else (windows.start % windows.step, windows.unit, windows.step)
-
-    @property
-    def since_phase(self) -> int:
-        """The number of the first window, counted from the window that the phase describes."""
-        return 0 if self.windows is None else self.windows.start // self.windows.step
-
     def starts(self) -> Times:
         """The first time of each window; 0 without GROUP BY."""
         if self.windows is None:

@@ -20,6 +20,7 @@ from iotdb_cluster.server.query.scan.aggregate_source import (
     cheapest_source,
     without_end_values,
 )
+from iotdb_cluster.server.query.scan.finished_windows import FinishedWindows
 from iotdb_cluster.server.query.scan.group_tables import EXACT_SUM, Bins, FilledBins, GroupTable
 from iotdb_cluster.server.query.scan.other_bands import parts_for_empty_windows, split_bands
 from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
@@ -70,7 +71,14 @@ def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: Pag
     with replace(scanner, scan=scan).opened() as pages:
         if pages is None:
             return empty_page(len(scan.devices))
-        return fitting_page(_PageAggregator(scan, aggregation, pages).page, limits)
+
+        def compute(first: int, last: int) -> DevicePage:
+            return fitting_page(_PageAggregator(replace(scan, first=first, last=last), aggregation, pages).page, limits)
+
+        has_whole_windows = 0 < aggregation.width <= scan.last - scan.first
+        if has_whole_windows and pages.reader.timeline.files.has_times(scan.first, scan.last):
+            return FinishedWindows(pages, aggregation, limits, compute).page()
+        return compute(scan.first, scan.last)
 
 
 def _tables_for(functions: ColumnFunctions, bins: Bins) -> dict[ColumnKey, GroupTable]:

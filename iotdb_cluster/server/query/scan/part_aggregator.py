@@ -57,7 +57,6 @@ class _Runs(NamedTuple):
     """The runs of one column in a chunk. `found.runs` has the position of the part of each."""
 
     windows: Positions
-    """Counted from the phase of the grid, so that they are the same for other grids of this phase."""
     found: RunStatistics
 
 
@@ -168,18 +167,20 @@ class PartAggregator:
                 filled = [(chunk, runs) for chunk, runs in zip(chunks, of_chunks, strict=True) if len(runs.windows)]
                 if filled:
                     devices = np.concatenate([chunk.parts[:, DEVICE][runs.found.runs] for chunk, runs in filled])
-                    windows = np.concatenate([runs.windows for _, runs in filled]) - grid.since_phase
+                    windows = np.concatenate([runs.windows for _, runs in filled])
                     table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
 
     def _runs_of(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
-        """The runs of each column in the windows. They are cached if the chunk has a key and is much larger."""
-        key = self._reader.key_of(chunk)
+        """The runs of each column in the windows.
+
+        An aggregate without windows has no finished ones to remember. So its runs are cached here, if the chunk has a
+        key and is much larger.
+        """
+        key = self._reader.key_of(chunk) if grid.windows is None else None
         if key is None or not all(map(self._is_stored, tables)):
             return self._computed(chunk, grid, tables)
-        if chunk.parts[:, FIRST].min() < grid.first or grid.last < chunk.parts[:, LAST].max():
-            return self._computed(chunk, grid, tables)
         kept = self._reader.cache
-        keys = [(key, grid.phase, each.key, each.partials, each.needs_times, self._exact_rows) for each in tables]
+        keys = [(key, each.key, each.partials, each.needs_times, self._exact_rows) for each in tables]
         found: list[_Runs | None] = [kept.get(key) for key in keys]
         missing = [at for at, runs in enumerate(found) if runs is None]
         if missing:
@@ -299,7 +300,7 @@ def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
     if not len(filled):
         return None
     part_of, windows, begins, ends = grid.runs_of_parts(chunk.source.times(chunk.number), begins[filled], ends[filled])
-    return _RowRuns(chunk, filled[part_of], windows + grid.since_phase, begins, ends) if len(begins) else None
+    return _RowRuns(chunk, filled[part_of], windows, begins, ends) if len(begins) else None
 
 
 def _parts_have(table: RunTable) -> bool:

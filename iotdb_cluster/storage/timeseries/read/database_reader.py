@@ -7,6 +7,7 @@ from collections.abc import Callable, Container, Hashable, Iterator, Sequence
 from dataclasses import replace
 from hashlib import blake2b
 from itertools import pairwise, repeat
+from typing import NamedTuple
 
 import numpy as np
 
@@ -57,6 +58,14 @@ _PARTS_OF_A_FILE_BATCH = 1 << 18
 """With very many devices, a file batch has fewer files, so that its table of parts takes about 20 MB at most."""
 
 
+class Dependency(NamedTuple):
+    """A file or a deletion, with the times that it can affect. Equal ones have the same effect on each read."""
+
+    first: int
+    last: int
+    identity: Hashable
+
+
 class DatabaseReader:
     """Some devices of one database as they were when the reader was opened.
 
@@ -68,6 +77,8 @@ class DatabaseReader:
         self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
+        self.results = access.statistics
+        """The cache for small results. Decoded columns do not displace them."""
         self.widened = view.widened
         """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
         self.timeline = Timeline(view.database, view.files, summaries, self.devices)
@@ -206,6 +217,20 @@ class DatabaseReader:
         sources: list[DataFile | BlockSource] = [*self._blocks, *self.timeline.first_files(first, last)]
         times = [each.min_time for each in sources if each.min_time <= last and first <= each.max_time]
         return max(first, min(times)) if times else None
+
+    def dependencies(self, first: int, last: int) -> frozenset[Dependency]:
+        """List all that decides the points of a range, apart from the schema and the rows in memory."""
+        # A name does not tell the content: a repair or a new database can give it to another file.
+        files = [
+            Dependency(file.min_time, file.max_time, (file.name, file.digest, file.version, file.clean))
+            for file in self.timeline.whole(first, last).files
+        ]
+        deletions = [
+            Dependency(deletion.since, deletion.until, deletion)
+            for deletion in self._deletions
+            if deletion.since <= last and first <= deletion.until
+        ]
+        return frozenset([*files, *deletions])
 
     def times_in_memory(self, first: int, last: int) -> Times:
         """The ascending times of the rows in memory within a range. Deleted rows may count."""
