@@ -105,8 +105,11 @@ class QuestDb(_Server):
         settings = {f"QDB_{name}_BIND_TO": f"{LOOPBACK}:{port}" for name, port in ports.items()}
         opens = ["--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-exports=java.base/jdk.internal.math=ALL-UNNAMED"]
         command = ["java", *opens, "-cp", str(jar), "io.questdb.ServerMain", "-d", str(self.directory)]
-        self._spawn(command, "default-jre-headless", settings | {"QDB_TELEMETRY_ENABLED": "false"})
+        self._pid = self._spawn(command, "default-jre-headless", settings | {"QDB_TELEMETRY_ENABLED": "false"})
         wait_for(lambda: _http(self._port, "/exec?query=SELECT+1"), "QuestDB responds")
+
+    def cpu_s(self) -> float:
+        return process_cpu_s(self._pid)
 
     def connect(self) -> psycopg.Connection:
         """Connect to its PostgreSQL port, with the login of a new installation."""
