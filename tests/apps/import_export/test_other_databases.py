@@ -161,9 +161,19 @@ def test_the_csv_for_iotdb_has_all_types_and_comes_back(session, source):
     assert written == exported(source, "again.csv", "--form", "iotdb")
 
 
+def test_names_have_backticks_exactly_where_iotdb_has_them(session):
+    names = ["1a", "0d", "温度", "`7`", "`1d`", "`1e5`", "`a:b`"]
+    session.insert_tablet("root.p.d", names, ["INT32"] * len(names), [MS], [[1]] * len(names))
+
+    heading, _ = exported("root.p", "p.csv", "--form", "iotdb")
+
+    assert {"Time", *(f"root.p.d.{name}(INT32)" for name in names)} == set(heading.split(","))
+
+
 @pytest.mark.parametrize(
     ("points", "source", "reason"),
     [
+        ([point(name="Timestamp")], BY_DEVICE, "does not allow the name Timestamp"),
         ([point(name="temp (°C)")], BY_DEVICE, "Rename it"),
         ([point("root.p.`T 1`")], "SELECT ** FROM root", "Export a query with ALIGN BY DEVICE"),
         ([point(), point("root.p.e", kind="TEXT", value="x")], BY_DEVICE, "several columns"),

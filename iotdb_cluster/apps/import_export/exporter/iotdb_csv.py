@@ -30,8 +30,10 @@ from iotdb_cluster.types.schema import LogicalType
 
 _FORM = "the CSV of IoTDB's tool"
 _ESCAPES = {"\\": "\\\\", ",": "\\,", "\n": "\\n", "\r": "\\r"}
-_PLAIN_NAME = re.compile(r"(?!(?:root|time|timestamp)\Z)[a-z_]\w*", re.ASCII | re.IGNORECASE)
-"""IoTDB needs backticks for more names than we do, such as those with accents."""
+_WORD = re.compile(r"[0-9A-Za-z_\u2e80-\u9fff]+")
+_NUMBER = re.compile(r"[0-9]+(?:e[0-9]+[df]?)?|0*[1-9][0-9]*[dfl]", re.IGNORECASE)
+"""IoTDB needs backticks for a name that is no word, or is a number of Java. Its tool fails on needless ones."""
+_RESERVED_NAMES = ("root", "time", "timestamp")
 _NOT_IN_HEADING = re.compile(r"[\s(]", re.ASCII)
 """The tool removes the blanks of a heading, and takes what follows the first parenthesis for the type."""
 
@@ -85,7 +87,9 @@ def _heading_of(column: SeriesColumn) -> str:
 
 
 def _node_text(node: str) -> str:
-    return node if _PLAIN_NAME.fullmatch(node) else quoted(name_of(node))
+    if node.lower() in _RESERVED_NAMES:
+        raise CommandRefused(f"IoTDB does not allow the name {node} in a path: leave those series out, or rename them")
+    return node if _WORD.fullmatch(node) and not _NUMBER.fullmatch(node) else quoted(name_of(node))
 
 
 def _device_text(device: str) -> str:
