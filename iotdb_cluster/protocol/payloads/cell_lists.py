@@ -1,12 +1,11 @@
 """The arrays of a sparse block, which follow its times (docs/internals/wire/payloads.md, "Sparse block")."""
 
-from operator import lt
-
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob
-from iotdb_cluster.types.block import PLAIN_KINDS, CellKind, CellList, Packed
+from iotdb_cluster.storage.columns.cell_layouts import CellLayout, cell_layout
+from iotdb_cluster.types.block import CellKind, CellList, Packed
 from iotdb_cluster.types.schema import DataType
 
 ALIGNMENT = 8
@@ -25,17 +24,17 @@ def arrays_of_cells(cells: CellList) -> list[Packed]:
 
 def read_cells(reader: PayloadReader, rows: int, special_kinds: tuple[CellKind, ...]) -> CellList:
     """Read the values of so many rows, at least one; raises `MalformedInput`."""
-    packed_ends = _aligned(reader, 4 * rows)
-    ends = np.frombuffer(packed_ends, "<i4")
-    if ends[0] <= 0 or (ends[1:] <= ends[:-1]).any():
+    ends = _aligned(reader, 4 * rows)
+    count = int.from_bytes(ends[-4:], "little", signed=True)
+    if count < rows:
         raise MalformedInput(f"{_WHAT}: a row without values")
-    count = int(ends[-1])
     values, name_of, kind_of = [_aligned(reader, width * count) for width in (8, 4, 1)]
     _aligned(reader, 0)
-    names = _names_in(reader.blob(), count)
-    _check_name_numbers(np.frombuffer(name_of, "<u4"), ends, len(names))
-    texts = _aligned(reader, _text_bytes(values, kind_of, PLAIN_KINDS + special_kinds, reader.left))
-    return CellList(names, special_kinds, packed_ends, name_of, kind_of, values, texts)
+    layout = cell_layout(_names_in(reader.blob(), count), special_kinds, ends, name_of, kind_of)
+    if layout.fault:
+        raise MalformedInput(f"{_WHAT}: {layout.fault}")
+    texts = _aligned(reader, _text_bytes(values, layout, reader.left))
+    return CellList(layout.names, special_kinds, ends, name_of, kind_of, values, texts)
 
 
 def _aligned(reader: PayloadReader, size: int) -> memoryview:
@@ -48,32 +47,17 @@ def _names_in(data: bytes, value_count: int) -> tuple[str, ...]:
     if (count := data.count(_BETWEEN_NAMES) + 1) > value_count:
         raise MalformedInput(f"{_WHAT}: {count} measurements for {value_count} values")
     try:
-        names = tuple(map(bytes.decode, data.split(_BETWEEN_NAMES)))
+        return tuple(map(bytes.decode, data.split(_BETWEEN_NAMES)))
     except UnicodeDecodeError:
         raise MalformedInput(f"{_WHAT}: a measurement that is not UTF-8") from None
-    if not all(map(lt, names, names[1:])):
-        raise MalformedInput(f"{_WHAT}: the measurements are not sorted, or one comes twice")
-    return names
 
 
-def _check_name_numbers(name_of: np.ndarray, ends: np.ndarray, count: int) -> None:
-    ascends = name_of[1:] > name_of[:-1]
-    ascends[ends[:-1] - 1] = True
-    if not ascends.all() or name_of.max() >= count:
-        raise MalformedInput(f"{_WHAT}: the values of a row do not belong to ascending ones of {count} measurements")
-    # Memory keeps all names of a block. Only those with a value belong to a series, and so count towards a limit.
-    if not np.bincount(name_of, minlength=count).all():
-        raise MalformedInput(f"{_WHAT}: a measurement without a value")
-
-
-def _text_bytes(values: Packed, kind_of: Packed, kinds: tuple[CellKind, ...], max_bytes: int) -> int:
-    """The size of all texts. This also checks the kinds of the values."""
-    numbers = np.frombuffer(kind_of, np.uint8)
-    if numbers.max() >= len(kinds):
-        raise MalformedInput(f"{_WHAT}: a value of the kind {numbers.max()}, but there are only {len(kinds)}")
-    is_text = np.array([data_type is DataType.TEXT for data_type, _ in kinds])
-    sizes = np.frombuffer(values, "<u8")[is_text[numbers]]
+def _text_bytes(values: Packed, layout: CellLayout, max_bytes: int) -> int:
+    """The size of all texts."""
+    if DataType.TEXT not in layout.positions:
+        return 0
+    sizes = np.frombuffer(values, "<u8")[layout.positions[DataType.TEXT]]
     # Without this check, the sum could wrap around.
-    if len(sizes) and sizes.max() > max_bytes:
+    if sizes.max() > max_bytes:
         raise MalformedInput(f"{_WHAT}: a text of {sizes.max()} bytes")
     return int(sizes.sum())

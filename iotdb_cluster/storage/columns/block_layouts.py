@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.blocks import ENDS, Positions, packed
+from iotdb_cluster.storage.columns.cell_layouts import cell_layout
 from iotdb_cluster.storage.columns.cell_lists import bits_of
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Mask
 from iotdb_cluster.storage.columns.values import Times, Values
@@ -159,7 +160,7 @@ class SparseLayout(BlockLayout):
     special_kinds: tuple[CellKind, ...]
     ends: bytes
     name_of: bytes
-    kind_of: NDArray[np.uint8]
+    kind_of: bytes
 
     @classmethod
     def of_cells(
@@ -181,24 +182,22 @@ class SparseLayout(BlockLayout):
             order = np.argsort(row_of * len(names) + name_of, kind="stable")
             positions, name_of, kind_of = positions[order], name_of[order], kind_of[order]
         ends = np.bincount(row_of).cumsum(dtype=ENDS).tobytes()
-        return cls(devices, row_ends, rows, positions, names, special_kinds, ends, name_of.tobytes(), kind_of)
+        return cls(devices, row_ends, rows, positions, names, special_kinds, ends, name_of.tobytes(), kind_of.tobytes())
 
     @property
     def size_bytes(self) -> int:
         return _LAYOUT_BYTES + 8 * len(self.names) + len(self.ends) + 13 * len(self.positions)
 
     def _columns(self, values: ValueSource) -> CellList:
-        types = np.array(list(map(_NAME_OF, PLAIN_KINDS + self.special_kinds)), np.uint8)[self.kind_of]
-        bits = np.empty(len(types), np.int64)
+        layout = self.names, self.special_kinds, self.ends, self.name_of, self.kind_of
+        bits = np.empty(len(self.positions), np.int64)
         texts: Packed = b""
-        for data_type in map(DataType, np.bincount(types).nonzero()[0].tolist()):
-            (own,) = (types == data_type.value).nonzero()
+        for data_type, own in cell_layout(*layout).positions.items():
             if data_type is DataType.TEXT:
                 bits[own], texts = values.texts(self.positions[own])
             else:
                 bits[own] = bits_of(values.numbers(self.positions[own], data_type), data_type)
-        kind_of = self.kind_of.tobytes()
-        return CellList(self.names, self.special_kinds, self.ends, self.name_of, kind_of, bits.tobytes(), texts)
+        return CellList(*layout, bits.tobytes(), texts)
 
 
 def _positions_in(distinct: Sequence[object], items: Sequence[object], dtype: np.dtype[Any]) -> NDArray[Any]:

@@ -12,7 +12,7 @@ from operator import attrgetter, itemgetter
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.cell_lists import CellArrays
+from iotdb_cluster.storage.columns.cell_layouts import layout_of
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask
 from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of, is_sparse, keys_of
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
@@ -199,7 +199,7 @@ def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
     if type(block.columns) is NumberColumns:
         columns = NumberArrays(block.columns)
     elif type(block.columns) is CellList:
-        columns = CellArrays.of(block.columns).sparse_columns()
+        columns = layout_of(block.columns).sparse_columns(block.columns)
     else:
         columns = _arrays_of(block)
     ends, times = np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME)

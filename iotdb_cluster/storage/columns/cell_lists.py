@@ -1,18 +1,16 @@
-"""The values of a sparse block as arrays. No function has a Python loop over rows or values, except for texts."""
+"""The values of a sparse block as arrays. No function has a Python loop over rows or values."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import chain, pairwise
-from sys import intern
+from itertools import chain
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.buffer_parts import joined_parts
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
-from iotdb_cluster.storage.columns.values import Values, object_array
+from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.block import PLAIN_KINDS, CellKind, CellList, Packed
 from iotdb_cluster.types.schema import DataType
 
@@ -155,19 +153,3 @@ class CellArrays:
         content = self.texts(positions[self.types[positions] == DataType.TEXT.value])[1] if self.content else b""
         ends, kind_of, bits = counts.cumsum(dtype=np.int32), self.kind_of[positions], self.bits[positions]
         return replace(self, names=names, ends=ends, name_of=name_of, kind_of=kind_of, bits=bits, content=content)
-
-    def sparse_columns(self) -> SparseColumns:
-        """The values as memory holds them."""
-        types = [DataType(number) for number in sorted(set(self.types.tobytes()))]
-        names = list(map(intern, self.names))  # They may outweigh the values, so all blocks share them.
-        found: dict[DataType, Cells] = {}
-        for data_type in types:
-            own = slice(None) if len(types) == 1 else (self.types == data_type.value).nonzero()[0]
-            bits = self.bits[own]
-            values = self._objects(bits) if data_type is DataType.TEXT else values_of_bits(bits, data_type)
-            found[data_type] = Cells(names, self.rows[own], self.name_of[own], values)
-        return SparseColumns(len(self.ends), found)
-
-    def _objects(self, sizes: Bits) -> Values:
-        content = bytes(self.content)
-        return object_array([content[start:end] for start, end in pairwise([0, *sizes.cumsum().tolist()])])

@@ -6,6 +6,7 @@ fields than values. So each field is an object, and the shapes are only arrays o
 
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import accumulate, chain
 from typing import Generic, TypeVar
 
@@ -20,7 +21,7 @@ SKIPPED = -1
 """The number in the place of a value that is not written."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Shapes(Generic[F_co]):
     """Lists of fields. Shape i has the numbers from `bounds[i]` to `bounds[i + 1]` of `numbers`."""
 
@@ -51,7 +52,7 @@ class Shapes(Generic[F_co]):
         """The number of values of each shape, with the skipped ones."""
         return self.bounds[1:] - self.bounds[:-1]
 
-    @property
+    @cached_property
     def widths(self) -> Positions:
         """The number of values that each shape writes."""
         is_written = self.numbers != SKIPPED

@@ -44,7 +44,8 @@ class Cells:
     def moved(self, targets: Positions) -> "Cells":
         """The values of row i in row `targets[i]`. Those with a negative target are left out."""
         rows = targets[self.rows]
-        return replace(self, rows=rows).where(rows >= 0)
+        moved = Cells(self.names, rows, self.columns, self.values)
+        return moved if rows.min(initial=0) >= 0 else moved.where(rows >= 0)
 
     @property
     def used(self) -> list[int]:
@@ -178,9 +179,31 @@ def keys_of(parts: Iterable[SparseColumns]) -> set[tuple[str, DataType]]:
             alike.setdefault((data_type, id(cells.names)), []).append(cells)
     keys: set[tuple[str, DataType]] = set()
     for (data_type, _), own in alike.items():
-        used = np.flatnonzero(np.bincount(np.concatenate([cells.columns for cells in own])))
-        keys.update(zip(map(own[0].names.__getitem__, used.tolist()), repeat(data_type)))
+        keys.update(zip(_used_names(own).values(), repeat(data_type)))
     return keys
+
+
+def _renumbered(parts: Sequence[Cells]) -> tuple[list[str], list[NDArray[np.int32]]]:
+    """Sort the names that have a value, and number the columns of each part by them.
+
+    Blocks with the same layout share their list of names, so each list is visited once.
+    """
+    alike: dict[int, list[Cells]] = {}
+    for part in parts:
+        alike.setdefault(id(part.names), []).append(part)
+    used = {key: _used_names(own) for key, own in alike.items()}
+    names = sorted({name for own in used.values() for name in own.values()})
+    places = {name: at for at, name in enumerate(names)}
+    tables = {key: np.zeros(len(own[0].names), np.int32) for key, own in alike.items()}
+    for key, own_names in used.items():
+        tables[key][list(own_names)] = [places[name] for name in own_names.values()]
+    return names, [tables[id(part.names)][part.columns] for part in parts]
+
+
+def _used_names(parts: Sequence[Cells]) -> dict[int, str]:
+    """The names that have a value, by their position. All parts have the same list of names."""
+    used = np.flatnonzero(np.bincount(np.concatenate([part.columns for part in parts]))).tolist()
+    return dict(zip(used, map(parts[0].names.__getitem__, used), strict=True))
 
 
 def _joined(parts: Sequence[Cells]) -> Cells:
@@ -189,9 +212,7 @@ def _joined(parts: Sequence[Cells]) -> Cells:
         # The pieces of one block keep its numbers. Otherwise each piece of a flush would sort thousands of names.
         columns = [part.columns for part in parts]
     else:
-        names = sorted({part.names[at] for part in parts for at in part.used})
-        places = {name: at for at, name in enumerate(names)}
-        columns = [part.columns_in(places) for part in parts]
+        names, columns = _renumbered(parts)
     rows, values = np.concatenate([part.rows for part in parts]), np.concatenate([part.values for part in parts])
     cells = Cells(names, rows, np.concatenate(columns), values)
     latest = selection_of_latest(cells.rows * len(names) + cells.columns)

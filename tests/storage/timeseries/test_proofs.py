@@ -245,6 +245,7 @@ def test_the_checksum_of_a_proof_serves_the_replicas_if_the_files_are_a_whole_pe
 @pytest.mark.parametrize("seed", range(20))
 def test_the_checksum_of_blocks_is_that_of_their_last_undeleted_values(seed, monkeypatch):
     monkeypatch.setattr(visible_points, "_BATCH_CELLS", 20)
+    monkeypatch.setattr(visible_points, "_SPARSE_BATCH_POINTS", 20)
     monkeypatch.setattr(visible_points, "_COMPARED_POINTS", 10)
     random = Random(seed)
     keys = [("a", D), ("b", DataType.INT64), ("c", DataType.INT32)]

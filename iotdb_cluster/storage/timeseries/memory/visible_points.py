@@ -15,15 +15,19 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, NumberAr
 from iotdb_cluster.storage.columns.checksums import Hashes, device_hashes, point_hashes, row_hashes, salts_of
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.periods import Checksum
+from iotdb_cluster.types.schema import DataType
 
 _BATCH_CELLS = 1 << 19
 """Small blocks with the same columns are hashed together up to this size, because each call of numpy takes time."""
+
+_SPARSE_BATCH_POINTS = 1 << 16
+"""The same for sparse blocks. All their columns are hashed at once, so a batch needs more memory for each point."""
 
 _COMPARED_POINTS = 1 << 20
 """About so many points with a repeated device and time are in memory at once. Each takes about 50 bytes."""
@@ -121,14 +125,14 @@ class _Blocks:
     def _points(self) -> Iterator[_Points]:
         alike: dict[Hashable, list[int]] = {}
         for at, rows in enumerate(self._blocks):
-            if isinstance(rows.columns, SparseColumns):
-                yield from self._sparse_points(rows.columns, int(self._starts[at]))
-            else:
+            if not isinstance(rows.columns, SparseColumns):
                 alike.setdefault((type(rows.columns), *rows.columns), []).append(at)
         for members in map(np.array, alike.values()):
             cells_before = (self._lengths[members].cumsum() - 1) * len(self._blocks[members[0]].columns)
             for batch in np.split(members, np.flatnonzero(np.diff(cells_before // _BATCH_CELLS)) + 1):
                 yield from self._dense_points(batch)
+        for (_, data_type), parts in self._sparse_batches().items():
+            yield self._sparse_points(data_type, parts)
 
     def _dense_points(self, batch: Positions) -> Iterator[_Points]:
         lengths = self._lengths[batch]
@@ -141,19 +145,31 @@ class _Blocks:
             hashes = point_hashes(of_rows[own], salts_of([key]), column.values[own], key[1])
             yield _Points(rows[own], self._number_of(key), hashes)
 
-    def _sparse_points(self, columns: SparseColumns, start: int) -> Iterator[_Points]:
-        for data_type, cells in columns.cells.items():
-            rows = cells.rows + start
-            used, column_of = np.unique(cells.columns, return_inverse=True)
-            keys = [(cells.names[at], data_type) for at in used.tolist()]
-            in_deleted_row = self._are_deleted(WILDCARD, rows)
-            is_deleted = np.zeros(len(rows), np.bool_) if in_deleted_row is None else in_deleted_row
-            for at, (name, _) in enumerate(keys if self._deleted_rows else ()):
-                if (is_hidden := self._are_deleted(name, rows)) is not None:
-                    is_deleted |= is_hidden & (column_of == at)
-            hashes = point_hashes(self._row_hashes[rows], salts_of(keys)[column_of], cells.values, data_type)
-            numbers = np.array([self._number_of(key) for key in keys], np.intp)[column_of]
-            yield _Points(rows[~is_deleted], numbers[~is_deleted], hashes[~is_deleted])
+    def _sparse_batches(self) -> dict[tuple[int, DataType], list[tuple[Cells, int]]]:
+        """Group the cells of sparse blocks by the number of a batch and their type, each with its block's first row."""
+        batches: dict[tuple[int, DataType], list[tuple[Cells, int]]] = {}
+        points = 0
+        for rows, start in zip(self._blocks, self._starts.tolist(), strict=True):
+            if isinstance(rows.columns, SparseColumns):
+                points += rows.points
+                for data_type, cells in rows.columns.cells.items():
+                    batches.setdefault((points // _SPARSE_BATCH_POINTS, data_type), []).append((cells, start))
+        return batches
+
+    def _sparse_points(self, data_type: DataType, parts: Sequence[tuple[Cells, int]]) -> _Points:
+        all_cells = [cells for cells, _ in parts]
+        rows = np.concatenate([cells.rows + start for cells, start in parts])
+        names, column_of = _numbered_names(all_cells)
+        keys = [(name, data_type) for name in names]
+        in_deleted_row = self._are_deleted(WILDCARD, rows)
+        is_deleted = np.zeros(len(rows), np.bool_) if in_deleted_row is None else in_deleted_row
+        for at, name in enumerate(names if self._deleted_rows else ()):
+            if (is_hidden := self._are_deleted(name, rows)) is not None:
+                is_deleted |= is_hidden & (column_of == at)
+        values = np.concatenate([cells.values for cells in all_cells])
+        hashes = point_hashes(self._row_hashes[rows], salts_of(keys)[column_of], values, data_type)
+        numbers = np.array([self._number_of(key) for key in keys], np.intp)[column_of]
+        return _Points(rows[~is_deleted], numbers[~is_deleted], hashes[~is_deleted])
 
     def _are_deleted(self, name: str, rows: Positions) -> Mask | None:
         """None if no deletion affects this measurement."""
@@ -164,6 +180,23 @@ class _Blocks:
 
     def _number_of(self, key: ColumnKey) -> int:
         return self._column_numbers.setdefault(key, len(self._column_numbers))
+
+
+def _numbered_names(parts: Sequence[Cells]) -> tuple[list[str], Positions]:
+    """List the measurements that have a value, and give each value the position of its own."""
+    listed: list[str] = []
+    offsets: dict[int, int] = {}
+    for cells in parts:
+        # Blocks with the same layout share their names.
+        if id(cells.names) not in offsets:
+            offsets[id(cells.names)] = len(listed)
+            listed += cells.names
+    places = np.concatenate([cells.columns + np.intp(offsets[id(cells.names)]) for cells in parts])
+    used = np.flatnonzero(np.bincount(places))
+    numbers: dict[str, int] = {}
+    number_of_place = np.zeros(len(listed), np.intp)
+    number_of_place[used] = [numbers.setdefault(listed[place], len(numbers)) for place in used.tolist()]
+    return list(numbers), number_of_place[places]
 
 
 def _columns_of(blocks: Sequence[DeviceRows]) -> Iterator[tuple[ColumnKey, Column]]:

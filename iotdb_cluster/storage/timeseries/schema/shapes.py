@@ -16,6 +16,7 @@ from iotdb_cluster.storage.columns.blocks import (
     present_of,
     rows_by_device,
 )
+from iotdb_cluster.storage.columns.cell_layouts import layout_of
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.values import CONVERTERS, refused
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, shape_of
@@ -30,6 +31,8 @@ Refusal = tuple[RequestError, NDArray[np.intp]]
 
 NO_SERIES = 255
 """Stands for the type of a series that does not exist."""
+
+_DEVICE_BYTES = 70
 
 
 class CheckedCells(NamedTuple):
@@ -69,7 +72,21 @@ def checked_block(schema: SchemaTree, block: Block) -> CheckedLayout | CheckedCe
     """Compare a block with the schema. For any thread, without a lock."""
     if not isinstance(block.columns, CellList):
         return schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
-    cells = CellArrays.of(block.columns)
+    layout = layout_of(block.columns)
+    if not layout.is_shared:
+        return _checked_cells(schema, block, CellArrays.of(block.columns))
+    cache = schema.checked_layouts
+    key = block.devices, bytes(block.row_ends), layout
+    if (known := cache.get(key)) is not None:
+        return known
+    checked = _checked_cells(schema, block, CellArrays.of(block.columns))
+    if not checked.missing:
+        size_bytes = layout.size_bytes + sum(map(len, block.devices)) + _DEVICE_BYTES * len(block.devices)
+        cache.put(key, CheckedLayout(checked.devices, {}), size_bytes)
+    return checked
+
+
+def _checked_cells(schema: SchemaTree, block: Block, cells: CellArrays) -> CheckedCells:
     device_of = cells.device_of(block.row_ends)
     misfits = np.flatnonzero(types_of_series(schema.kinds_of(block.devices), cells, device_of) != cells.types)
     missing: dict[tuple[int, ColumnKey], list[int]] = {}

@@ -231,8 +231,11 @@ class SchemaTree:
         self.next_created = 1
         self.version = object()
         """Another object after each change of a series."""
-        self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
-        """Results of `checked` since the last change of a series."""
+        self.checked_layouts: BoundedCache[object, CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
+        """The results of checks of blocks. Each change of a series replaces the cache.
+
+        Take the cache before a check begins. Then the result of a check that overlaps with a change is not kept.
+        """
         self.branches: dict[str, Branch] = {}
         self.watched: dict[str, frozenset[str]] = {}
         """By device, the measurements that are watched for integers that DOUBLE would round."""
@@ -285,7 +288,7 @@ class SchemaTree:
 
     def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
         """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
-        layouts = self._layouts  # a change during this call replaces it, so that nothing outdated is kept
+        layouts = self.checked_layouts
         found = layouts.get((devices, keys))
         if found is not None:
             return found
@@ -579,4 +582,4 @@ class SchemaTree:
 
     def _end_change(self) -> None:
         self.version = object()
-        self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
+        self.checked_layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
