@@ -30,6 +30,10 @@ def application(gateway: Gateway) -> Starlette:
     watch = monitoring.Monitoring(gateway.settings.nodes, surveyor, gateway.registry)
     collectors, uploads = influx.Collectors(), Uploads()
     with_errors_of_influx: dict[str, Handler] = {
+        # The router tries the routes in their order, and writes are the most frequent requests.
+        "POST /write": collectors.writes(influx.WriteApi.V1),
+        "POST /api/v2/write": collectors.writes(influx.WriteApi.V2),
+        "POST /api/v3/write_lp": collectors.writes(influx.WriteApi.V3),
         "GET /ping": influx.ping,
         "GET /livez": without_login(watch.live),
         "GET /livez/{check}": without_login(watch.live),
@@ -39,9 +43,6 @@ def application(gateway: Gateway) -> Starlette:
         "GET /metrics": without_login(watch.metrics),
         "GET /metrics/series": series_metrics,
         "GET /settings": influx.settings,
-        "POST /write": collectors.writes(influx.WriteApi.V1),
-        "POST /api/v2/write": collectors.writes(influx.WriteApi.V2),
-        "POST /api/v3/write_lp": collectors.writes(influx.WriteApi.V3),
         "GET POST /query": collectors.query,
         "POST /api/v2/query": influx.refuse_flux,
     }

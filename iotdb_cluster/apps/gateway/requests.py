@@ -288,14 +288,19 @@ class Gateway:
         if length.isdigit() and int(length) > limit:
             raise _too_large(limit)
         parts, size = [], 0
-        with anyio.move_on_after(timeout_s) as wait:
-            async for part in request.stream():
+        with suppress(TimeoutError):
+            while True:
+                async with asyncio.timeout(timeout_s):
+                    message = await request.receive()
+                if message["type"] == "http.disconnect":
+                    raise ClientDisconnect
+                part = message.get("body", b"")
                 if (size := size + len(part)) > limit:
                     raise _too_large(limit)
                 hold(len(part))
                 parts.append(part)
-                wait.deadline = anyio.current_time() + timeout_s
-            return b"".join(parts)
+                if not message.get("more_body"):
+                    return b"".join(parts)
         # The status 408 would fit. But collectors drop a batch after every 4xx, and their network was slow.
         raise Busy(f"the body is not complete, and no byte came for {timeout_s:.0f} s")
 

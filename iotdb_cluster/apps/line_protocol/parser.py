@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.line_protocol.recordings import Lines, Recordings
 from iotdb_cluster.apps.line_protocol.regular_lines import regular_lines
+from iotdb_cluster.apps.line_protocol.small_bodies import values_of_small_body
 from iotdb_cluster.apps.line_protocol.values import (
     HIDDEN,
     INT64,
@@ -22,7 +23,6 @@ from iotdb_cluster.apps.line_protocol.values import (
     offsets_in,
     shown,
     values_of,
-    values_of_few,
 )
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
@@ -38,8 +38,8 @@ PRECISIONS = {
 
 BATCH_CHARACTERS = 2 * 1024 * 1024
 """Parsing takes many times the memory of the lines. So a large body becomes several batches."""
-FEW_VALUES = 64
-"""For a body with fewer values, array operations take longer to set up than a loop takes."""
+FEW_VALUES, FEW_LINES = 400, 64
+"""For a body with fewer values and lines, array operations take longer to set up than a loop takes."""
 _TIME_MAX_DIGITS = 30
 _GUESSED_UNITS_NS = (10**9, 10**6, 10**3)
 _GUESSED_MAX_NS = 5 * 10**18
@@ -164,7 +164,8 @@ def recordings_in(bodies: Callable[[], Iterable[bytes]], precision: str, now_ns:
 
 def _has_few_values(body: bytes) -> bool:
     """An estimate, which counts the tags, too."""
-    return len(body) < 64 * FEW_VALUES and body.count(b"=") < FEW_VALUES
+    max_bytes = 64 * FEW_VALUES
+    return body.count(b"\n", 0, max_bytes) < FEW_LINES and len(body) < max_bytes and body.count(b"=") < FEW_VALUES
 
 
 def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
@@ -175,7 +176,7 @@ def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
     unit_ns = PRECISIONS[rules.precision]
     if int(lines.times.max()) * unit_ns not in INT64:
         return None
-    times_ns = lines.times * (_guessed_units_ns(lines.times) if rules.precision == "auto" else unit_ns)
+    times_ns = lines.times * (guessed_units_ns(lines.times) if rules.precision == "auto" else unit_ns)
     if rules.refusals(lines.heads, times_ns):
         return None
     values, numbers = values_of(lines.fields, rules.cluster), range(number, number + len(times_ns))
@@ -216,8 +217,8 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
         nothing = np.empty(0, np.int64)
         return Batch(MixedRows((), nothing, Shapes.of(()), nothing, nothing, nothing, ()), (), refused, count)
     numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
-    has_few = len(fields) < FEW_VALUES and "".join(fields).count("=") < FEW_VALUES
-    values = values_of_few(fields, rules.cluster) if has_few else None
+    has_few = len(fields) < FEW_LINES and "".join(fields).count("=") < FEW_VALUES
+    values = values_of_small_body(fields, rules.cluster) if has_few else None
     if values is None:
         offsets = offsets_in(fields)
         if offsets is None:
@@ -394,6 +395,6 @@ def _guessed_ns(time: int) -> int:
     return time
 
 
-def _guessed_units_ns(times: NDArray[np.int64]) -> NDArray[np.int64]:
+def guessed_units_ns(times: NDArray[np.int64]) -> NDArray[np.int64]:
     """The units that `_guessed_ns` chooses for positive times."""
     return np.select([times < _GUESSED_MAX_NS // unit_ns for unit_ns in _GUESSED_UNITS_NS], _GUESSED_UNITS_NS, 1)

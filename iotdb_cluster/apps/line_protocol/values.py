@@ -4,7 +4,7 @@ import math
 import re
 import struct
 from collections.abc import Sequence
-from itertools import compress, count
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -32,13 +32,13 @@ HIDDEN = str.maketrans(",=", "\udcfe\udcff")
 _UNHIDDEN = bytes.maketrans(b"\xfe\xff", b",=")
 
 # One letter stands for the type of a value.
-_DOUBLE, _INTEGER, _BOOLEAN, _STRING, _TIMESTAMP, _NO_VALUE = b"dibst-"
+DOUBLE, INTEGER, BOOLEAN, STRING, TIMESTAMP, NO_VALUE = b"dibst-"
 _TYPES: dict[int, tuple[DataType, Properties]] = {
-    _DOUBLE: (DataType.DOUBLE, ()),
-    _INTEGER: (DataType.INT64, ()),
-    _BOOLEAN: (DataType.BOOLEAN, ()),
-    _STRING: (DataType.TEXT, ()),
-    _TIMESTAMP: (DataType.INT64, properties_of(LogicalType.TIMESTAMP, aligned=False)),
+    DOUBLE: (DataType.DOUBLE, ()),
+    INTEGER: (DataType.INT64, ()),
+    BOOLEAN: (DataType.BOOLEAN, ()),
+    STRING: (DataType.TEXT, ()),
+    TIMESTAMP: (DataType.INT64, properties_of(LogicalType.TIMESTAMP, aligned=False)),
 }
 _BITS = struct.Struct("d"), struct.Struct("q")
 
@@ -48,19 +48,19 @@ def _bits(number: float) -> int:
 
 
 _WORDS = {
-    **dict.fromkeys((b"t", b"T", b"true", b"True", b"TRUE"), (_BOOLEAN, 1)),
-    **dict.fromkeys((b"f", b"F", b"false", b"False", b"FALSE"), (_BOOLEAN, 0)),
+    **dict.fromkeys((b"t", b"T", b"true", b"True", b"TRUE"), (BOOLEAN, 1)),
+    **dict.fromkeys((b"f", b"F", b"false", b"False", b"FALSE"), (BOOLEAN, 0)),
     # QuestDB's clients send these. pandas has NaN where a value is missing.
-    b"NaN": (_NO_VALUE, 0),
-    b"Infinity": (_DOUBLE, _bits(math.inf)),
-    b"-Infinity": (_DOUBLE, _bits(-math.inf)),
+    b"NaN": (NO_VALUE, 0),
+    b"Infinity": (DOUBLE, _bits(math.inf)),
+    b"-Infinity": (DOUBLE, _bits(-math.inf)),
 }
 _WHOLE = re.compile(rb"(?:(-)|(?=[0-9]))0*+([0-9]*+)(?<=[0-9])(?(1)[itn]|[iutn])")
 _DECIMAL = re.compile(rb"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _NS_OF_SUFFIX = {b"t": 1_000, b"n": 1}
 _GUESS = np.zeros(256, np.uint8)
 """The likely type of a value by its last byte; 0 if Arrow cannot parse it."""
-_GUESS[list(b"0123456789.")], _GUESS[list(b"iu")] = _DOUBLE, _INTEGER
+_GUESS[list(b"0123456789.")], _GUESS[list(b"iu")] = DOUBLE, INTEGER
 _IS_DIGIT = np.isin(np.arange(256), list(b"0123456789"))
 _COMMA, _EQUALS, _QUOTE, _LINE_END, _MINUS = b',="\n-'
 _SHOWN_CHARACTERS = 80
@@ -74,7 +74,7 @@ class LineRefused(ValueError):
     """A line can never be written. The message continues a sentence about the line."""
 
 
-class _OutOfRange(ValueError):
+class OutOfRange(ValueError):
     """A value is well formed, but no series can hold it."""
 
 
@@ -143,14 +143,14 @@ def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
     others = (letters == 0).nonzero()[0]
     for at, start, end in zip(others.tolist(), starts[others].tolist(), ends[others].tolist(), strict=True):
         try:
-            letters[at], numbers[at] = _value_of(text[start:end], cluster)
-        except (LineRefused, _OutOfRange) as error:
-            letters[at] = _NO_VALUE
+            letters[at], numbers[at] = value_of(text[start:end], cluster)
+        except (LineRefused, OutOfRange) as error:
+            letters[at] = NO_VALUE
             name = _name_of(text[befores[at] + 1 : start - 1])
             line = int(np.searchsorted(bounds, at, "right")) - 1
             add_reason(malformed if isinstance(error, LineRefused) else refused, line, name, str(error))
     for line in malformed:
-        letters[bounds[line] : bounds[line + 1]] = _NO_VALUE
+        letters[bounds[line] : bounds[line + 1]] = NO_VALUE
 
     # With a letter in place of each value, lines of one shape are equal.
     lettered = np.frombuffer(text, np.uint8).copy()
@@ -162,34 +162,6 @@ def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
     forms, form_of = distinct_parts(*joined_between(lettered, befores[listed] + 1, starts[listed] + 1))
     shapes = _shapes_of(forms, form_of, np.append(0, lengths.cumsum()))
     return Values(shapes, shape_of, bounds[:-1], numbers, refused | malformed)
-
-
-def values_of_few(lines: Sequence[str], cluster: Precision) -> Values | None:
-    """Like `offsets_in` and `values_of`, value by value. That is faster for a few of them.
-
-    None unless each line is a list of `name=value` with distinct names, all of whose values can be written.
-    """
-    shapes: dict[tuple[Field, ...], int] = {}
-    shape_of: list[int] = []
-    starts: list[int] = []
-    numbers: list[int] = []
-    strings = count()
-    for line in lines:
-        fields: dict[bytes, Field] = {}
-        starts.append(len(numbers))
-        for pair in line.encode(errors="surrogateescape").split(b","):
-            name, _, text = pair.partition(b"=")
-            try:
-                letter, number = (_STRING, next(strings)) if text == b'"' else _value_of(text, cluster)
-            except (LineRefused, _OutOfRange):
-                return None
-            if letter == _NO_VALUE or not name or name in fields:
-                return None
-            form = b"%b=%c" % (name, letter)
-            fields[name] = _FIELDS.get(form) or _field_of(form)
-            numbers.append(number)
-        shape_of.append(shapes.setdefault(tuple(fields.values()), len(shapes)))
-    return Values(Shapes.of(list(shapes)), np.array(shape_of), np.array(starts), np.array(numbers, np.int64), {})
 
 
 def add_reason(refused: dict[int, str], line: int, field: str, reason: str) -> None:
@@ -210,13 +182,16 @@ def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Sha
     """`forms` are distinct, such as `a=d`. If a line has a name twice, the last value counts."""
     fields = list(filter(None, map(_FIELDS.get, forms)))
     if len(fields) < len(forms):
-        has_value = np.array([form[-1] != _NO_VALUE for form in forms])
-        fields = [_FIELDS.get(form) or _field_of(form) for form in compress(forms, has_value)]
+        has_value = np.array([form[-1] != NO_VALUE for form in forms])
+        fields = [field_of(form) for form in compress(forms, has_value)]
         form_of = np.where(has_value, has_value.cumsum() - 1, SKIPPED)[form_of]
     return Shapes(fields, form_of, bounds).with_last_of_each(each.name for each in fields)
 
 
-def _field_of(form: bytes) -> Field:
+def field_of(form: bytes) -> Field:
+    """Convert a name and the letter of a type, such as `a=d`."""
+    if known := _FIELDS.get(form):
+        return known
     field = Field(node_of(_name_of(form[:-2])), *_TYPES[form[-1]])
     return _FIELDS.put(form, field, 2 * len(form) + _BYTES_PER_FIELD)
 
@@ -228,15 +203,15 @@ def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[
     letters, numbers = _GUESS.take(last), np.zeros(len(starts), np.int64)
     if b'"' in text:
         quoted = (data.take(starts) == _QUOTE).nonzero()[0]
-        letters[quoted] = np.where(ends[quoted] - starts[quoted] == 1, _STRING, 0)
+        letters[quoted] = np.where(ends[quoted] - starts[quoted] == 1, STRING, 0)
         numbers[quoted] = np.arange(len(quoted))
-    if len(at := (letters == _DOUBLE).nonzero()[0]):
+    if len(at := (letters == DOUBLE).nonzero()[0]):
         found = numbers_between(text, starts.take(at), ends.take(at), pa.float64())
         if found is None or not np.isfinite(found.view(np.float64)).all():
             letters[at] = 0
         else:
             numbers[at] = found
-    if len(at := (letters == _INTEGER).nonzero()[0]):
+    if len(at := (letters == INTEGER).nonzero()[0]):
         own_starts = starts.take(at)
         first, second = data.take(own_starts), data[1:].take(own_starts)
         # Arrow would take 0x10, +5 and -5u, which line protocol does not allow.
@@ -250,14 +225,14 @@ def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[
     return letters, numbers
 
 
-def _value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
-    """The letter and the number of any value but a string; raises `LineRefused` or `_OutOfRange`."""
+def value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
+    """The letter and the number of any value but a string; raises `LineRefused` or `OutOfRange`."""
     if word := _WORDS.get(text):
         return word
     if _DECIMAL.fullmatch(text):
         if math.isinf(decimal := float(text)):
-            raise _OutOfRange(f"{shown(text.decode())} is too large for a DOUBLE")
-        return _DOUBLE, _bits(decimal)
+            raise OutOfRange(f"{shown(text.decode())} is too large for a DOUBLE")
+        return DOUBLE, _bits(decimal)
     whole = _WHOLE.fullmatch(text)
     if whole is None:
         raise LineRefused(f"'{shown(text.decode())}' is not a value: write strings in double quotes")
@@ -267,5 +242,5 @@ def _value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
     if unit_ns is not None:
         number = cluster.from_ns(number * unit_ns)
     if number not in INT64:
-        raise _OutOfRange(f"{shown(text.decode())} is beyond the range of INT64: send it as a decimal or a string")
-    return _INTEGER if unit_ns is None else _TIMESTAMP, number
+        raise OutOfRange(f"{shown(text.decode())} is beyond the range of INT64: send it as a decimal or a string")
+    return INTEGER if unit_ns is None else TIMESTAMP, number

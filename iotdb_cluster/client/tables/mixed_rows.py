@@ -10,14 +10,19 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
 from iotdb_cluster.storage.columns.arrangement import ShapedRows, arranged
+from iotdb_cluster.storage.columns.block_layouts import BlockLayout
 from iotdb_cluster.storage.columns.blocks import Positions
+from iotdb_cluster.storage.columns.cell_layouts import SHARED_MAX_VALUES
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Values
-from iotdb_cluster.types.block import WIDE_NUMBERS
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES
 
 _TYPES = {dtype: data_type for data_type, dtype in NATIVE.items()}
+
+_LAYOUTS: BoundedCache[object, list[BlockLayout]] = BoundedCache(8 << 20)
+_NAME_BYTES = 150
 
 
 class Field(NamedTuple):
@@ -131,9 +136,26 @@ def calls_of(rows: MixedRows, first: int = 0) -> Iterator[list[TableBlock]]:
 
 
 def _blocks_of(rows: MixedRows, first: int) -> list[TableBlock]:
-    layouts = arranged(ShapedRows(rows.devices, rows.shapes, rows.shape_of, rows.starts), allows_sparse=True)
+    layouts = _layouts_of(rows)
     times, values = rows.times.astype(TIME, copy=False), _RowValues(rows)
     return [TableBlock(each.filled(times, values, V2020_WRITES), each.rows + first, each.points) for each in layouts]
+
+
+def _layouts_of(rows: MixedRows) -> list[BlockLayout]:
+    """Arrange rows as blocks. A small request usually repeats the devices and fields of an earlier one."""
+    shapes = rows.shapes
+    shaped = ShapedRows(rows.devices, shapes, rows.shape_of, rows.starts)
+    if len(rows.numbers) > SHARED_MAX_VALUES:
+        return arranged(shaped, allows_sparse=True)
+    arrays = shapes.numbers, shapes.bounds, rows.shape_of, rows.starts
+    key = tuple(rows.devices), tuple(shapes.fields), *[array.astype(np.intp, copy=False).tobytes() for array in arrays]
+    layouts = _LAYOUTS.get(key)
+    if layouts is None:
+        layouts = arranged(shaped, allows_sparse=True)
+        names = [*rows.devices, *[field.name for field in shapes.fields]]
+        key_bytes = sum(map(len, names)) + _NAME_BYTES * len(names) + sum([array.nbytes for array in arrays])
+        _LAYOUTS.put(key, layouts, key_bytes + sum([layout.size_bytes for layout in layouts]))
+    return layouts
 
 
 def _with_one_type_of_number(rows: MixedRows) -> MixedRows:
@@ -142,7 +164,7 @@ def _with_one_type_of_number(rows: MixedRows) -> MixedRows:
     The first value decides the type of a new series, and only DOUBLE takes both.
     """
     fields = rows.shapes.fields
-    if not WIDE_NUMBERS.issubset(map(attrgetter("data_type"), fields)):
+    if len(set(map(attrgetter("name"), fields))) == len(fields):
         return rows
     integers = {each.name for each in fields if each.data_type is DataType.INT64}
     doubles = {each.name: number for number, each in enumerate(fields) if each.data_type is DataType.DOUBLE}

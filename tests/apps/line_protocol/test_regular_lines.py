@@ -103,7 +103,7 @@ BODIES = st.builds(
 
 
 def results(body, precision, cluster):
-    """All that the batches of a body say. Values are compared by their bits."""
+    """All that the batches of a body say. Values are compared by their bits, and fields in any order."""
     rows, refused, count = [], {}, 0
     for batch in parse(body.encode(errors="surrogateescape"), precision, NOW_NS, cluster):
         own, refused, count = batch.rows, refused | batch.refused, count + batch.line_count
@@ -114,7 +114,7 @@ def results(body, precision, cluster):
             values = [
                 (field, own.texts[bits] if field.data_type.name == "TEXT" else bits) for field, bits in cells if field
             ]
-            rows.append((number, head, time, values))
+            rows.append((number, head, time, sorted(values)))
     return rows, refused, count
 
 
