@@ -118,6 +118,16 @@ def test_a_row_that_is_deleted_before_its_flush_leaves_no_trace(plant):
     assert [(100, 109)] == plant.refresh(0, 149)
 
 
+def test_a_file_that_is_gone_with_its_deletion_leaves_no_trace(plant):
+    plant.fill(range(110, 150))
+    plant.fill([105])
+    plant.refresh(0, 149)
+    plant.remove(DeletePlan(105, "root.sg", 105), [105])
+    plant.flush()
+    assert not plant.store._state.deletions
+    assert [(100, 109)] == plant.refresh(0, 149)
+
+
 def test_deleted_and_expired_times_are_computed_again(plant):
     plant.remove(DeletePlan(61, "root.sg", 58), range(58, 62))
     assert [(50, 69)] == plant.refresh()

@@ -1,9 +1,12 @@
-"""Short stories that show a former fault. `make stories SEED=n` prints such a transcript."""
+"""Short stories that show a former fault, or a meeting that random ones rarely reach.
+
+`make stories SEED=n` prints such a transcript.
+"""
 
 import pytest
 
 from tests.sim.stories.background import Flush, MergeAll
-from tests.sim.stories.changes import DeleteSeries
+from tests.sim.stories.changes import Delete, DeleteSeries, Widen
 from tests.sim.stories.questions import Points, Tags
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
@@ -35,4 +38,43 @@ def test_a_path_keeps_its_tags_after_its_series_are_deleted():
         DeleteSeries("root.a"),
         WriteLines("root.a", ("hall=x",), ("s DOUBLE",), (1,)),
         Tags("root.a"),
+    )
+
+
+def test_a_panel_forgets_a_file_whose_deletion_is_gone_before_its_next_refresh():
+    check(
+        Setup(has_dashboard=True),
+        Write("root.a", ("d",), ("s INT32",), (90,)),
+        Flush(),
+        Write("root.a", ("d",), ("s INT32",), (20,)),
+        Flush(),
+        *[Points("root.a")] * 3,
+        Delete("root.a", (20, 20)),
+        Flush(),
+        *[Points("root.a")] * 3,
+    )
+
+
+def test_a_panel_forgets_a_row_that_is_deleted_before_its_flush():
+    check(
+        Setup(has_dashboard=True),
+        Write("root.a", ("d",), ("s INT32",), (0,)),
+        Flush(),
+        Write("root.a", ("d",), ("s INT32",), (90,)),
+        Flush(),
+        Write("root.a", ("d",), ("s INT32",), (20,)),
+        Points("root.a"),
+        Delete("root.a", (20, 20)),
+        Flush(),
+        *[Points("root.a")] * 2,
+    )
+
+
+def test_a_panel_sees_a_widening_although_other_devices_have_both_types():
+    check(
+        Setup(has_dashboard=True),
+        Write("root.a", ("d", "e"), ("s INT32",), (12, 20)),
+        Write("root.a", ("f",), ("s INT64",), (12, 20)),
+        Flush(),
+        Widen("root.a.d.s", "INT64"),
     )
