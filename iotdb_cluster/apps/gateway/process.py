@@ -21,6 +21,7 @@ from iotdb_cluster.apps.gateway.settings import GatewaySettings
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
+from iotdb_cluster.system.missing_modules import note_missing_dateutil
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.identity import address_text
 
@@ -37,6 +38,7 @@ class GatewayProcess:
     def __init__(self, settings: GatewaySettings) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
         allow_open_files()
+        note_missing_dateutil()
         logging.getLogger("uvicorn").setLevel(logging.ERROR)
         self._gateway = Gateway(settings)
         protocol = limited_protocol(settings)

@@ -21,6 +21,7 @@ from iotdb_cluster.apps.standard_sql.confinement import (
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.missing_modules import note_missing_dateutil
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
@@ -38,6 +39,7 @@ def main() -> None:
     faulthandler.enable()
     set_up_logging(replace(settings, log_file=""))
     allow_open_files()
+    note_missing_dateutil()
     os.nice(NICENESS)
     with suppress(OSError):  # Some containers do not allow it.
         Path("/proc/self/oom_score_adj").write_text(KILL_FIRST)

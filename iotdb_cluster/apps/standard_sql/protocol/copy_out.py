@@ -9,12 +9,13 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.protocol.commands import CopyFormat
 from iotdb_cluster.apps.standard_sql.protocol.messages import FromServer, int32
-from iotdb_cluster.apps.standard_sql.protocol.rows import data_rows, text_cells
+from iotdb_cluster.apps.standard_sql.protocol.rows import data_rows, row_messages, text_cells
 
 _BINARY_HEADER = b"PGCOPY\n\xff\r\n\0" + int32(0) + int32(0)
 _BINARY_TRAILER = struct.pack("!h", -1)
 _ESCAPES = {"\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v"}
-_MESSAGE_HEAD_BYTES = 5
+_LENGTH_BYTES = 4
+_MESSAGE_HEAD_BYTES = 1 + _LENGTH_BYTES
 
 
 def copy_response(column_count: int, form: CopyFormat) -> bytes:
@@ -52,21 +53,34 @@ def _lines(columns: list[pa.Array], form: CopyFormat) -> bytes:
     encode = _quoted if form.name == "csv" else _escaped
     cells = [encode(column, form).fill_null(form.null.encode()) for column in columns]
     lines = pc.binary_join_element_wise(*cells, form.delimiter.encode())
-    return b"".join(_message(line + b"\n") for line in lines.to_pylist())
+    sizes = _LENGTH_BYTES + pc.binary_length(lines).to_numpy() + len(b"\n")
+    return row_messages(FromServer.COPY_DATA, sizes, [lines, b"\n"])
 
 
 def _escaped(cells: pa.Array, form: CopyFormat) -> pa.Array:
+    content = _content_of(cells)
     for character, escape in (_ESCAPES | {form.delimiter: _ESCAPES.get(form.delimiter, f"\\{form.delimiter}")}).items():
-        cells = pc.replace_substring(cells, character, escape)
+        if character.encode() in content:
+            cells = pc.replace_substring(cells, character, escape)
     return cells
 
 
 def _quoted(cells: pa.Array, form: CopyFormat) -> pa.Array:
     """A value that looks like null, or like the end of the data, also gets quotes."""
+    is_like_null = pc.equal(cells, form.null.encode())
+    content = _content_of(cells)
+    may_have_syntax = any(character.encode() in content for character in f'"\r\n\\{form.delimiter}')
+    if not may_have_syntax and not is_like_null.true_count:
+        return cells
     has_syntax = pc.match_substring_regex(cells, rf'["\r\n{re.escape(form.delimiter)}]|^\\\.$')
     quoted = pc.binary_join_element_wise(b'"', pc.replace_substring(cells, '"', '""'), b'"', b"")
-    return pc.if_else(pc.or_(has_syntax, pc.equal(cells, form.null.encode())), quoted, cells)
+    return pc.if_else(pc.or_(has_syntax, is_like_null), quoted, cells)
+
+
+def _content_of(cells: pa.Array) -> bytes:
+    """Return at least the bytes of all cells. One search in them shows that most columns need no work for each cell."""
+    return bytes(cells.buffers()[-1] or b"")
 
 
 def _message(body: bytes) -> bytes:
-    return FromServer.COPY_DATA.value + int32(len(body) + 4) + body
+    return FromServer.COPY_DATA.value + int32(len(body) + _LENGTH_BYTES) + body

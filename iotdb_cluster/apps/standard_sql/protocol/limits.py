@@ -125,7 +125,9 @@ class Watchdog:
         is_over_limit = self._check_memory(now_s)
         borrowers = self._divide_memory(guards)
         # Each connection has a limit for its files, but together they could take the room that writes need.
-        is_disk_low = self._free_bytes(self.settings) < DiskFloors.of_mb(self.settings.disk_reserve_mb).low_bytes
+        # Measuring the free space visits each file of the ballast, so it is done only if a query has such files.
+        low_bytes = DiskFloors.of_mb(self.settings.disk_reserve_mb).low_bytes
+        is_disk_low = any(guard.has_spilled() for guard in guards) and self._free_bytes(self.settings) < low_bytes
         for guard in guards:
             if is_over_limit or guard.memory in borrowers:
                 text = (
@@ -170,7 +172,7 @@ class QueryGuard:
         memory: DuckMemory | None = None,
     ) -> None:
         self.memory = memory
-        self._has_spilled = has_spilled
+        self.has_spilled = has_spilled
         self._watchdog = watchdog
         self._user = user
         self._interrupt = interrupt
@@ -221,7 +223,7 @@ class QueryGuard:
     def stop_if_spilled(self, reason: PgError) -> None:
         """Stop the running statement if it has temporary files. One that begins during the look at them goes on."""
         count_before = self._statement_count
-        has_spilled = self._has_spilled()
+        has_spilled = self.has_spilled()
         with self._lock:
             if has_spilled and self._statement_count == count_before:
                 self.stop(reason)

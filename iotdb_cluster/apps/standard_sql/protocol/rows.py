@@ -59,10 +59,14 @@ def data_rows(
         numbers = lengths.to_numpy()
         sizes += np.maximum(numbers, 0)
         parts += [_big_endian(numbers), cells]
-    head = (kind.value, _big_endian(sizes.astype(np.int32)), struct.pack("!H", batch.num_columns))
-    rows = pc.binary_join_element_wise(*head, *parts, b"")
+    return row_messages(kind, sizes, [struct.pack("!H", batch.num_columns), *parts])
+
+
+def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array | bytes]) -> bytes:
+    """Join the parts of each row to a message. Its size includes the four bytes of that number."""
+    rows = pc.binary_join_element_wise(kind.value, _big_endian(sizes.astype(np.int32)), *parts, b"")
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
-    joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(batch)].to_pybytes()
+    joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(sizes)].to_pybytes()
     return joined
 
 
