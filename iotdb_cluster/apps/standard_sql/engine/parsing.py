@@ -1,7 +1,7 @@
 """Turns the text of a query into a tree, and refuses all other statements."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import pairwise
 
@@ -10,8 +10,9 @@ from sqlglot import exp
 from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
 
 from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
+from iotdb_cluster.apps.standard_sql.engine.instants import with_instants, without_instants
 from iotdb_cluster.apps.standard_sql.engine.ranges import replace_range_tests
-from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, find_all, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.zone_warnings import zones_in
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, write_refused
 
@@ -54,7 +55,21 @@ class Query:
 
 def parse(text: str) -> Query:
     """Parse one query, or EXPLAIN of one. Raises `PgError` for anything else."""
-    return _cached(text) if len(text) <= _CACHED_CHARACTERS else _parse(text)
+    if len(text) > _CACHED_CHARACTERS:
+        return _parse(text)
+    return _cached_for_all_instants(text) or _cached(text)
+
+
+def _cached_for_all_instants(text: str) -> Query | None:
+    form, instants = without_instants(text)
+    if not instants:
+        return None
+    try:
+        query = _cached(form)
+    except PgError:
+        return None  # The message must quote the user's own text.
+    tree = with_instants(query.tree, instants)
+    return None if tree is None else replace(query, tree=tree)
 
 
 def nested_too_deeply() -> PgError:
@@ -108,12 +123,12 @@ def _query_of(text: str) -> Query:
 
 def _unify_memberships(tree: exp.Expr) -> None:
     """Give IN, ANY and ALL one form each: VALUES and SELECT stand in a `Subquery`, and an array in parentheses."""
-    for function in list(tree.find_all(exp.Anonymous)):
+    for function in find_all(tree, exp.Anonymous):
         # sqlglot takes `ALL(array)` and `SOME(array)` for the calls of functions.
         kind = {"all": exp.All, "some": exp.Any}.get(function_name(function))
         if kind is not None and len(function.expressions) == 1:
             function.replace(kind(this=exp.Paren(this=function.expressions[0])))
-    for node in list(tree.find_all(exp.In, exp.Any, exp.All)):
+    for node in find_all(tree, exp.In, exp.Any, exp.All):
         if not isinstance(node, exp.In):
             members = without_parentheses(node.this)
             if isinstance(members, exp.Values | exp.Select | exp.SetOperation):

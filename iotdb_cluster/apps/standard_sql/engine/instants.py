@@ -1,0 +1,46 @@
+"""Takes the instants out of the text of a query, and puts them into its tree.
+
+The panel of a dashboard comes with another time range at each refresh. Without its instants, it is parsed only once.
+"""
+
+import re
+from collections.abc import Mapping
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.templates import find_all
+
+_INSTANT = re.compile(r"(?<=')\d{4}-\d\d-\d\d[T ][\d:.]{8,18}(?:Z|[-+][\d:]{2,5})?(?=')", re.ASCII)
+
+_PLACEHOLDER = "\0"
+"""A number follows it. No client can send this character."""
+
+_PLAIN_PLACES = (exp.Between, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.EQ, exp.Cast)
+"""The parser does not look into a string there. It does after INTERVAL, for example."""
+
+
+def without_instants(text: str) -> tuple[str, Mapping[str, str]]:
+    """Return the text with placeholders, and the instant for each of them."""
+    instants: dict[str, str] = {}
+
+    def placeholder_for(instant: re.Match[str]) -> str:
+        placeholder = f"{_PLACEHOLDER}{len(instants)}"
+        instants[placeholder] = instant[0]
+        return placeholder
+
+    return _INSTANT.sub(placeholder_for, text), instants
+
+
+def with_instants(tree: exp.Expr, instants: Mapping[str, str]) -> exp.Expr | None:
+    """Return a copy of a tree with the instants in place of their placeholders.
+
+    None unless each placeholder is a whole string in a plain place. It may stand in a name or a longer string, too.
+    """
+    tree = tree.copy()
+    strings = [node for node in find_all(tree, exp.Literal) if node.name in instants]
+    has_each_once = sorted(node.name for node in strings) == sorted(instants)
+    if not has_each_once or not all(isinstance(node.parent, _PLAIN_PLACES) for node in strings):
+        return None
+    for node in strings:
+        node.set("this", instants[node.name])
+    return tree
