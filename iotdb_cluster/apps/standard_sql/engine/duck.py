@@ -144,6 +144,7 @@ class Duck:
         self._connection.execute(_MEANINGS + _PLANS + MACROS + _LOCKS.format(changeable=changeable))
         self.memory = DuckMemory(self._connection.cursor(), limits.memory_mb)
         self._limits = limits
+        self._has_actions = False
 
     def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
         """A cursor for one statement. The sources that are registered in it end with it."""
@@ -152,9 +153,21 @@ class Duck:
         return cursor
 
     def define_action(self, name: str, action: Callable[[int], bool]) -> None:
+        self._has_actions = True
         self._connection.create_function(
             name, action, [duckdb.sqltypes.INTEGER], duckdb.sqltypes.BOOLEAN, side_effects=True
         )
+
+    def is_as_new(self) -> bool:
+        """Tell whether another connection could use it. An action would act for the connection that has defined it."""
+        lacks_directory = self._spill is None and self._limits.spill_directory is not None
+        if self._has_actions or lacks_directory or self.memory.limit_mb != self._limits.memory_mb:
+            return False
+        try:
+            self._connection.execute("SELECT 1").fetchall()
+        except duckdb.Error:
+            return False  # After a fatal error, DuckDB refuses all statements.
+        return True
 
     def has_spilled(self) -> bool:
         """True while a query has temporary files. Any thread may ask."""
@@ -166,11 +179,12 @@ class Duck:
     def out_of_memory(self) -> PgError:
         """DuckDB's own message recommends settings that users cannot change."""
         setting = "pg_memory_limit_mb" if self._limits.shares_memory else "query_memory_limit_mb"
-        return PgError(
-            SqlState.OUT_OF_MEMORY,
-            f"the query needs more than the {self.memory.limit_mb} MB of memory that it may use now: select fewer rows "
-            f"or columns, or raise {setting}",
-        )
+        cause = f"the query needs more than the {self.memory.limit_mb} MB of memory that it may use now"
+        remedy = f"select fewer rows or columns, or raise {setting}"
+        if self.memory.is_contested:
+            cause += ", while other queries hold the rest"
+            remedy = f"run it again when they have finished. If it still fails, {remedy}"
+        return PgError(SqlState.OUT_OF_MEMORY, f"{cause}: {remedy}")
 
     def close(self) -> None:
         self.memory.close()

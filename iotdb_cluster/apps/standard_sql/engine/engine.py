@@ -12,7 +12,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
-from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits, error_of
+from iotdb_cluster.apps.standard_sql.engine.duck import Limits, error_of
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.apps.standard_sql.engine.meanings.times import with_fixed_now
@@ -23,10 +23,10 @@ from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.resolution.resolver import resolve_names
 from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import written_name
 from iotdb_cluster.apps.standard_sql.engine.resolution.using import drop_needless_widening
-from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables, Schemas
-from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
+from iotdb_cluster.apps.standard_sql.engine.schemas import Schemas
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.engine.zones import zone_named
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.client.internal_session import InternalSession
@@ -101,7 +101,8 @@ class Rows:
 class Engine:
     """Runs the queries of one connection, for one thread at a time. All methods raise only `PgError`.
 
-    The caller opens and closes the `session`, which must have the current dialect.
+    The caller opens and closes the `session`, which must have the current dialect. The engines of one `user` may share
+    `listings` and `workspaces`. Without the latter, an engine has a DuckDB of its own with these `limits`.
     """
 
     def __init__(
@@ -111,7 +112,9 @@ class Engine:
         extension: Extension | None = None,
         *,
         pushdown: bool = True,
-        list_tables: ListTables | None = None,
+        user: str = "",
+        listings: ListingCache | None = None,
+        workspaces: Workspaces | None = None,
     ) -> None:
         self.search_path: list[str] = []
         self.has_chosen_path = True
@@ -122,11 +125,15 @@ class Engine:
         self._time_zone = "UTC"
         self._interruption = Interruption()
         self._reader = NodeReader(session, self._interruption)
-        self._schemas = Schemas(self._reader, list_tables or partial(ListingCache().tables, ""))
+        self._list_tables = partial((listings or ListingCache()).tables, user)
+        self._schemas = Schemas(self._reader, self._list_tables)
         self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
-        self._duck = Duck(limits or Limits())
+        self._user = user
+        self._workspaces = workspaces or Workspaces(limits or Limits(), idle_max_count=0)
+        self._workspace = self._workspaces.take(user)
+        self._duck = self._workspace.duck
         self.memory = self._duck.memory
-        self._shapes = Shapes()
+        self._open_result_count = 0
         self._is_in_call = False
 
     @property
@@ -136,6 +143,8 @@ class Engine:
     @time_zone.setter
     def time_zone(self, name: str) -> None:
         zone = zone_named(name)
+        if zone == self._time_zone:
+            return
         try:
             self._duck.cursor(zone).close()
         except duckdb.Error:
@@ -166,6 +175,7 @@ class Engine:
     def execute(self, query: Query, parameters: Sequence[Parameter] = ()) -> Rows:
         """Start a query. Several results may be open at a time."""
         with ExitStack() as resources:
+            resources.enter_context(self._counted_result())
             statement = resources.enter_context(closing(self._new_statement()))
             with self._call(statement):
                 if any(each.is_untyped for each in parameters):
@@ -197,11 +207,22 @@ class Engine:
         return self._duck.has_spilled()
 
     def close(self) -> None:
-        self._shapes.close()
-        self._duck.close()
+        """Give up the DuckDB. Call this once, because another engine may have it afterwards."""
+        if self._open_result_count:
+            self._workspace.close()
+        else:
+            self._workspaces.give_back(self._user, self._workspace)
+
+    @contextmanager
+    def _counted_result(self) -> Iterator[None]:
+        self._open_result_count += 1
+        try:
+            yield
+        finally:
+            self._open_result_count -= 1
 
     def _new_statement(self) -> Statement:
-        return Statement(self._duck, self._time_zone, self._shapes, self._reader)
+        return Statement(self._duck, self._time_zone, self._workspace.shapes, self._reader, self._list_tables)
 
     def _prepared(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> _Prepared:
         """A resolved copy of the query, with constants for all that depends on the session."""

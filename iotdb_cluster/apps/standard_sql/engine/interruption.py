@@ -6,6 +6,8 @@ from contextlib import contextmanager
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
+_CHECK_INTERVAL_S = 0.05
+
 
 class Interruption:
     """Knows what the engine waits for at present, such as DuckDB or a node, and how to stop that."""
@@ -26,6 +28,16 @@ class Interruption:
         """Raise `PgError` if the running call should stop."""
         if self._is_requested:
             raise PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request")
+
+    @contextmanager
+    def holding(self, lock: threading.Lock) -> Iterator[None]:
+        """Hold a lock that other connections use, too. A request ends the wait for it."""
+        while not lock.acquire(timeout=_CHECK_INTERVAL_S):
+            self.check()
+        try:
+            yield
+        finally:
+            lock.release()
 
     @contextmanager
     def stoppable(self, stop: Callable[[], None]) -> Iterator[None]:

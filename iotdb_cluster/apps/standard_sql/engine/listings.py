@@ -1,6 +1,8 @@
 """Shares the tables of a database among the connections of a user, because listing its devices is slow and large."""
 
+from threading import Lock
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.tables import ListedDatabase, Tables, tables_of
@@ -12,6 +14,12 @@ _SERIES_BYTES = 1_000
 """These estimate the memory of a device, and of a series that similar devices share, with its column."""
 
 
+class _Key(NamedTuple):
+    user: str
+    schema: str
+    database: str
+
+
 class _Listing(NamedTuple):
     version: int
     tables: Tables
@@ -21,14 +29,29 @@ class ListingCache:
     """Has the newest listing for each user and database. Any thread may use it."""
 
     def __init__(self, max_bytes: int = 256 * MIB) -> None:
-        self._listings: BoundedCache[tuple[str, str, str], _Listing] = BoundedCache(max_bytes)
+        self._listings: BoundedCache[_Key, _Listing] = BoundedCache(max_bytes)
+        self._turns: WeakValueDictionary[_Key, Lock] = WeakValueDictionary()
+        self._turns_lock = Lock()
 
     def tables(self, user: str, schema: str, database: str, reader: NodeReader) -> Tables:
         """The present tables. The version covers the user's grants, and the node is asked for it each time."""
-        key, version = (user, schema, database), reader.schema_version(database)
+        key = _Key(user, schema, database)
+        version = reader.schema_version(database)
+        if (tables := self._known(key, version)) is not None:
+            return tables
+        # All panels of a dashboard notice a new version at once. One of them lists the devices, and the others wait.
+        with self._turns_lock:
+            turn = self._turns.setdefault(key, Lock())
+        with reader.interruption.holding(turn):
+            version = reader.schema_version(database)
+            return self._known(key, version) or self._list(key, version, reader)
+
+    def _known(self, key: _Key, version: int) -> Tables | None:
         known = self._listings.get(key)
-        if known is not None and known.version == version:
-            return known.tables
+        return known.tables if known is not None and known.version == version else None
+
+    def _list(self, key: _Key, version: int, reader: NodeReader) -> Tables:
+        _, schema, database = key
         devices = reader.devices(database)
         tables = tables_of(schema, ListedDatabase(database, version), devices, reader.precision)
         # A grant that is revoked and given again brings its version back. So a listing must be of exactly that version.

@@ -12,6 +12,8 @@ class DuckMemory:
 
     def __init__(self, cursor: duckdb.DuckDBPyConnection, limit_mb: int) -> None:
         self.limit_mb = limit_mb
+        self.is_contested = False
+        """True if its limit would be higher without the queries of other connections."""
         self._cursor: duckdb.DuckDBPyConnection | None = cursor
         self._lock = Lock()
 

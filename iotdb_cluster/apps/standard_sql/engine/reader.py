@@ -22,9 +22,11 @@ class NodeReader:
 
     def __init__(self, session: InternalSession, interruption: Interruption) -> None:
         self._session = session
-        self._interruption = interruption
+        self.interruption = interruption
         self._lock = threading.Lock()
         self._takes_clauses = False
+        self.version_of_last_page: int | None = None
+        """The `schema_version` of its database after the last page of any scan was read, if the node has sent one."""
 
     @property
     def precision(self) -> Precision:
@@ -77,5 +79,5 @@ class NodeReader:
 
     @contextmanager
     def _request(self) -> Iterator[None]:
-        with self._lock, self._interruption.stoppable(self._session.cancel):
+        with self._lock, self.interruption.stoppable(self._session.cancel):
             yield

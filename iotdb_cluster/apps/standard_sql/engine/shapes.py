@@ -79,7 +79,7 @@ class BoundQuery:
 
 
 class Shapes:
-    """For one connection. Keys include the time zone."""
+    """For one connection at a time. Keys include the time zone."""
 
     def __init__(self) -> None:
         self.types: BoundedCache[str, str] = BoundedCache(_TYPES_MAX_CHARACTERS)

@@ -17,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, po
 from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Schemas
 from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
+from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables
 from iotdb_cluster.apps.standard_sql.engine.shapes import BoundQuery, Shapes, Source, shape_of
 from iotdb_cluster.apps.standard_sql.engine.templates import to_sql
 from iotdb_cluster.apps.standard_sql.errors import PgError
@@ -36,11 +37,12 @@ Values = list[tuple[Any, ...]]
 class Statement:
     """Give each table its source, then call `bind`, and then `start`."""
 
-    def __init__(self, duck: Duck, zone: str, shapes: Shapes, reader: NodeReader) -> None:
+    def __init__(self, duck: Duck, zone: str, shapes: Shapes, reader: NodeReader, list_tables: ListTables) -> None:
         self.zone = zone
         self.reader = reader
         self.earlier_scans: list[Scan] = []
         """Those of the subqueries that have run before the query."""
+        self._list_tables = list_tables
         self._duck = duck
         self._shapes = shapes
         self._scans: dict[str, Scan] = {}
@@ -69,7 +71,7 @@ class Statement:
         self._bound = self._shapes.take(self._key) or self._translated(tree, marks_numerics=marks_numerics)
         self._is_reusable = True
         for name, scan in self._scans.items():
-            self._bound.sources[name].read = CompleteScan(scan, self.reader).batches
+            self._bound.sources[name].read = CompleteScan(scan, self.reader, self._list_tables).batches
         for name, rows in self._tables.items():
             self._bound.sources[name].read = rows.to_batches
         return self._bound.schema

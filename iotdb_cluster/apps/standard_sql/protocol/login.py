@@ -3,11 +3,11 @@
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.apps.standard_sql.engine import Engine, Limits
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
+from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.apps.standard_sql.protocol.startup import LoginRequest
@@ -59,21 +59,19 @@ def refuse_unconfined(user: str, settings: Settings) -> None:
         raise PgError(SqlState.INVALID_AUTHORIZATION_SPECIFICATION, text)
 
 
-def open_engine(
-    session: InternalSession,
-    request: LoginRequest,
-    settings: Settings,
-    spill_directory: Path,
-    listings: ListingCache,
-    held: ExitStack,
-) -> tuple[Engine, Variables]:
-    """The engine lasts until `held` closes. Raises `PgError`."""
-    limits = Limits(
+def engine_limits(settings: Settings, spill_directory: Path) -> Limits:
+    return Limits(
         memory_mb=settings.query_memory_limit_mb,
         spill_directory=spill_directory,
         shares_memory=settings.pg_share_memory,
     )
-    engine = Engine(session, limits, list_tables=partial(listings.tables, request.user))
+
+
+def open_engine(
+    session: InternalSession, request: LoginRequest, listings: ListingCache, workspaces: Workspaces, held: ExitStack
+) -> tuple[Engine, Variables]:
+    """The engine lasts until `held` closes. Raises `PgError`."""
+    engine = Engine(session, user=request.user, listings=listings, workspaces=workspaces)
     held.callback(engine.close)
     variables = Variables(engine, request.user, _search_path(request, engine.schemas()))
     return engine, variables

@@ -15,6 +15,7 @@ from iotdb_cluster.apps.standard_sql.backends import Backend, Backends
 from iotdb_cluster.apps.standard_sql.catalog import Catalog
 from iotdb_cluster.apps.standard_sql.confinement import Rights, confine, library_paths
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
+from iotdb_cluster.apps.standard_sql.engine.workspaces import Workspaces
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.apps.standard_sql.protocol import login
@@ -72,6 +73,8 @@ class SqlServer:
         remember_configuration(settings)
         self._watchdog = Watchdog(settings, exit_process=exit_process)
         self._listings = ListingCache(settings.pg_memory_limit_mb * MIB // 4)
+        self._spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
+        self._workspaces = Workspaces(login.engine_limits(settings, self._spill_directory))
         self._failed_logins = FailureRun(Exit.LOGINS_FAIL, FAILED_LOGINS_MAX_COUNT, exit_process)
         self._streams: set[Stream] = set()
         """The connections that have a thread. Only the thread of `run` adds one."""
@@ -101,6 +104,7 @@ class SqlServer:
         """Accept no more connections. Those that exist go on."""
         self._is_closed = True
         self._watchdog.close()
+        self._workspaces.close()
         Stream(self._listener).shut_down()
 
     def answer_node(self, link: socket.socket) -> None:
@@ -165,12 +169,9 @@ class SqlServer:
             if not self._landlock_version:
                 login.refuse_unconfined(request.user, settings)
             held.enter_context(self._counted_login())
-            spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
             with self._own_part_of_login():
-                self._confine_thread(spill_directory)
-                engine, variables = login.open_engine(
-                    node_session, request, settings, spill_directory, self._listings, held
-                )
+                self._confine_thread()
+                engine, variables = login.open_engine(node_session, request, self._listings, self._workspaces, held)
             channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
             login.apply_options(request.options, variables, warn)
 
@@ -229,9 +230,9 @@ class SqlServer:
         finally:
             self._logins.release()
 
-    def _confine_thread(self, spill_directory: Path) -> None:
+    def _confine_thread(self) -> None:
         """The thread and its engine lose the process's right to read the directories of the certificates."""
-        rights = Rights(self._libraries, (spill_directory,), self._node.port)
+        rights = Rights(self._libraries, (self._spill_directory,), self._node.port)
         confine(rights, self._landlock_version)
 
 

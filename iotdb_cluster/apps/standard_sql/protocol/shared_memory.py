@@ -49,6 +49,8 @@ class SharedMemory:
             free_mb = max(0, available_mb - sum(each.limit_mb for each in self._large))
             if memory.limit_mb < shares_mb[memory]:
                 memory.try_limit(min(shares_mb[memory], memory.limit_mb + free_mb))
+        for memory in used_mb:
+            memory.is_contested = memory.limit_mb < self._pool_mb and any(other is not memory for other in self._large)
         keeping = [memory for memory in large if memory.limit_mb > shares_mb[memory]]
         is_short = bool(keeping) and sum(memory.used_mb() for memory in large) > self._pool_mb
         return keeping if is_short else []

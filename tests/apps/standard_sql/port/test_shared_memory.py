@@ -79,6 +79,16 @@ def test_memory_that_the_process_uses_otherwise_is_not_lent(pool):
     assert 350 == query.limit_mb
 
 
+def test_a_query_is_told_to_run_again_only_while_others_hold_the_memory(pool):
+    other = Memory(90)
+    with closing(Duck(Limits(memory_mb=100, shares_memory=True))) as duck:
+        pool.divide([duck.memory, other])
+        assert "other queries hold the rest: run it again" in duck.out_of_memory().message
+        other.size_mb = 0
+        pool.divide([duck.memory])
+        assert "again" not in duck.out_of_memory().message
+
+
 def test_only_the_borrower_stops_when_the_pool_runs_out():
     watchdog = Watchdog(Settings(query_memory_limit_mb=100), used_bytes=lambda: 0, free_bytes=lambda _: 0)
     large = Memory(50, can_spill=False)

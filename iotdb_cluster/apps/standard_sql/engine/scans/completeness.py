@@ -11,6 +11,8 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
+from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables
+from iotdb_cluster.apps.standard_sql.engine.tables import ALL_DEVICES
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _PAUSE_FACTOR = 10
@@ -20,9 +22,10 @@ _PAUSE_FACTOR = 10
 class CompleteScan:
     """Checks between the batches of a scan, and after the last one, that its series can still be read."""
 
-    def __init__(self, scan: Scan, reader: NodeReader) -> None:
+    def __init__(self, scan: Scan, reader: NodeReader, list_tables: ListTables) -> None:
         self._scan = scan
         self._reader = reader
+        self._list_tables = list_tables
         self._database, self._version = scan.selection.table.database
 
     def batches(self) -> Iterator[pa.RecordBatch]:
@@ -37,9 +40,12 @@ class CompleteScan:
 
     def _check(self) -> None:
         selection = self._scan.selection
-        if selection.is_empty or (version := self._reader.schema_version(self._database)) == self._version:
+        if selection.is_empty or self._reader.version_of_last_page == self._version:
             return
-        readable = {device.path: device.series for device in self._reader.devices(self._database)}
+        if self._reader.schema_version(self._database) == self._version:
+            return
+        present = self._list_tables(selection.table.schema_name, self._database, self._reader).by_name[ALL_DEVICES]
+        readable = {device.path: device.series for device in present.devices}
         for position in selection.devices.tolist():
             device = selection.table.devices[position]
             if not device.series.items() <= readable.get(device.path, {}).items():
@@ -48,4 +54,4 @@ class CompleteScan:
                     f"series of {device.path} were dropped, changed their type, or their privilege was revoked, while "
                     "the query read them: its result is incomplete, so run it again",
                 )
-        self._version = version
+        self._version = present.database.schema_version

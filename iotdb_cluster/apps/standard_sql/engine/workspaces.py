@@ -1,0 +1,65 @@
+"""Passes the DuckDB of a closed connection on to the next one of the same user.
+
+Some dashboards connect for each panel, and so does each request over HTTP. A new DuckDB and new translations cost
+several times as much as such a query.
+"""
+
+from threading import Lock
+
+from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
+from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
+
+IDLE_MAX_COUNT = 10
+"""For all users together. Each takes about as much memory as an idle connection."""
+
+
+class Workspace:
+    """A DuckDB with the queries that are bound in it. It has no login, session setting or row of a table."""
+
+    def __init__(self, limits: Limits) -> None:
+        self.duck = Duck(limits)
+        self.shapes = Shapes()
+
+    def close(self) -> None:
+        self.shapes.close()
+        self.duck.close()
+
+
+class Workspaces:
+    """Lends each workspace to one engine at a time. Any thread may use it."""
+
+    def __init__(self, limits: Limits, idle_max_count: int = IDLE_MAX_COUNT) -> None:
+        self._limits = limits
+        self._idle_max_count = idle_max_count
+        self._lock = Lock()
+        self._idle: list[tuple[str, Workspace]] = []
+        """Each with its user. The one that has waited longest comes first."""
+
+    def take(self, user: str) -> Workspace:
+        """Return the workspace that the user has left last, or a new one."""
+        with self._lock:
+            for position in reversed(range(len(self._idle))):
+                if self._idle[position][0] == user:
+                    return self._idle.pop(position)[1]
+        return Workspace(self._limits)
+
+    def give_back(self, user: str, workspace: Workspace) -> None:
+        """Keep a workspace in which no query is open, or close it."""
+        if not workspace.duck.is_as_new():
+            workspace.close()
+            return
+        with self._lock:
+            self._idle.append((user, workspace))
+        self._close_oldest()
+
+    def close(self) -> None:
+        """Close the idle workspaces now, and the others when they come back."""
+        self._idle_max_count = 0
+        self._close_oldest()
+
+    def _close_oldest(self) -> None:
+        with self._lock:
+            surplus = self._idle[: max(0, len(self._idle) - self._idle_max_count)]
+            del self._idle[: len(surplus)]
+        for _, workspace in surplus:
+            workspace.close()
