@@ -64,12 +64,11 @@ def rows_of(model):
 
 
 class QueriedWorld(World):
-    panels = ()
-    """The last scans with windows. They are repeated after the next changes."""
-
     def check(self):
         random = self.random
         rows = rows_of(self.model)
+        # The last scans with windows are repeated after the next changes. Other worlds borrow this method.
+        self.panels = getattr(self, "panels", ())
         for scan, limits in self.panels:
             check_answer(scan, rows, answer_of(self.store, scan, limits))
         for _ in range(5):
