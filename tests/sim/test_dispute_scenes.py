@@ -106,6 +106,21 @@ class DisputeScene(HistoryScene):
         self.until(lambda: not any(path.endswith("/disputes") for node in running for path in node.disk.files()))
 
 
+def test_no_query_reads_an_outvoted_replica():
+    """The fourth node has no replica. It asks the outvoted one first, because that is the header of the group."""
+    scene = DisputeScene(nodes=4).boot()
+    scene.write_days(3)
+    scene.sql("FLUSH")
+    flipped = scene.leader(next(filter(None, map(scene.replica_at, scene.nodes))).group)
+    plant_wrong_value(scene, flipped, DEVICE, "v", TIME, f"'{WRONG.decode()}'")
+    scene.sql("FLUSH")
+    scene.run_while(lambda: not scene.is_outvoted(flipped) or scene.replica_at(flipped).raft.is_leader, 60_000)
+    scene.run_ms(1_000)
+    assert WRONG == scene.replica_at(flipped).store.reads.value_at(SERIES, TIME)
+    for text, rows in [(f"time = {TIME}", 1), (f"v = '{WRONG.decode()}'", 0)]:
+        assert [rows] * 4 == [len(scene.attempt(f"SELECT v FROM {DEVICE} WHERE {text}", node)) for node in scene.nodes]
+
+
 def has_files_aside(node):
     return any(path.startswith("damaged/") for path in node.disk.files())
 

@@ -11,6 +11,14 @@ SHARE_EVERY_MS = 50
 """How often the memory limit is divided anew. In each turn, that would slow down small writes."""
 
 
+def is_outvoted_follower(member: DataGroupMember) -> bool:
+    """True if a replica must serve no query, because a majority disagrees with it.
+
+    A leader serves until it has handed its group over. So the group stays readable if each replica is outvoted once.
+    """
+    return member.store.history.disputes.is_outvoted and not member.raft.is_leader
+
+
 class DataGroups:
     """Changed only in a turn, read by any thread."""
 
@@ -42,11 +50,12 @@ class DataGroups:
         return member
 
     def reading(self, group: GroupId) -> DataGroupMember | None:
-        """Like `serving`, but None if a file here is damaged and other nodes have the data."""
+        """Like `serving`, but None if this replica is damaged or outvoted, and other nodes have the data."""
         member = self.serving(group)
-        if member is None or member.raft.membership is None or member.store.health.damage is None:
+        if member is None or member.raft.membership is None:
             return member
-        return member if len(member.raft.membership.all_voters) == 1 else None
+        is_sound = member.store.health.damage is None and not is_outvoted_follower(member)
+        return member if is_sound or len(member.raft.membership.all_voters) == 1 else None
 
     def note_damage(self, path: str, why: str) -> None:
         """A data file of this node, `data/GROUP/...`, is damaged. Its group will be repaired."""

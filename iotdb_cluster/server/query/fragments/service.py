@@ -7,9 +7,10 @@ from functools import partial, reduce
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.groups import is_outvoted_follower
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.runtime import unknown_group
-from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
+from iotdb_cluster.errors import Busy, MalformedInput, RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.server.query.aggregate.aggregators import Aggregator, SequentialAggregator, stored_aggregator
 from iotdb_cluster.server.query.context import Guard, QueryContext, QueryTooLarge
@@ -216,6 +217,9 @@ class Fragments:
         member = self._node.groups.serving(request.group)
         if member is None:
             raise unknown_group(request.group)
+        if is_outvoted_follower(member):
+            # A damaged replica fails by itself when it is read, but this one would give wrong points.
+            raise Busy(f"the replica of {self._node.context.me} is outvoted: run 'iotdb-cluster resolve'")
         await member.catch_up(deadline, consistency.value)
         is_strong = consistency is ConsistencyLevel.STRONG
         await check_readable(self._node, member, slots, deadline, is_strong=is_strong)
