@@ -159,6 +159,10 @@ struct Links {
   10: optional SeriesLoad series_load
   /** format 10: true while it cannot catch up, or cannot take what a change brings to it */
   11: optional bool is_stalled
+  /** true while it divides files for a move; releases before 0.9.1 ignore this and the next field */
+  12: optional bool is_splitting
+  /** true while it gets the last files of a fenced move from the node that gave it the bulk */
+  13: optional bool is_fetching_rest
 }
 
 struct ReadIndexAnswer {

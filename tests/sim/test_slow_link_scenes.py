@@ -248,6 +248,6 @@ def test_a_move_is_not_aborted_while_its_files_arrive(monkeypatch):
 
 @long
 def test_a_planted_bug_is_found_if_the_age_of_a_move_counts(monkeypatch):
-    monkeypatch.setattr(MovePlanner, "_is_copying", lambda *arguments: False)
+    monkeypatch.setattr(MovePlanner, "_is_advancing", lambda *arguments: False)
     with pytest.raises(AssertionError, match="was aborted"):
         play_slow_move(monkeypatch)

@@ -7,7 +7,7 @@ import structlog
 from iotdb_cluster.cluster.controllers.cluster_format import raise_format
 from iotdb_cluster.cluster.controllers.first_password import FirstPassword, needs_first_password
 from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController, silent_members
-from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.reachability import MoveActivity, Reachability
 from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
@@ -17,6 +17,7 @@ from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.controllers.moves.sizes import changed_sizes
+from iotdb_cluster.cluster.controllers.moves.splits import SplitWatch
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RemovalNotices
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
@@ -77,9 +78,8 @@ class ControlLoop:
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
         self._series_fit = SeriesFit(context, cluster, groups)
-        self.reachability = Reachability(
-            context, series_room, self._series_fit, copies.copied_bytes, self._refuses_data
-        )
+        activity = MoveActivity(copies.copied_bytes, copies.is_fetching_rest, SplitWatch(cluster, groups).is_splitting)
+        self.reachability = Reachability(context, series_room, self._series_fit, activity, self._refuses_data)
         self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
         self._moves = MoveController(context, copies, self._reports, self.reachability)
         self._planner = MovePlanner(context, self.reachability, moves)

@@ -260,6 +260,8 @@ def links_struct(links: Links) -> structs.Links:
         is_copying=links.is_copying or None,
         series_load=None if links.series_load is None else _series_load_struct(links.series_load),
         is_stalled=links.is_stalled or None,
+        is_splitting=links.is_splitting or None,
+        is_fetching_rest=links.is_fetching_rest or None,
     )
 
 
@@ -293,4 +295,6 @@ def links_of(links: structs.Links) -> Links:
         bool(links.is_copying),
         None if load is None else SeriesLoad(load.limit_bytes, load.group_bytes, load.move_bytes),
         bool(links.is_stalled),
+        bool(links.is_splitting),
+        bool(links.is_fetching_rest),
     )

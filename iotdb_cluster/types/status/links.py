@@ -63,3 +63,7 @@ class Links:
     """None before `Feature.NODE_LOADS`."""
     is_stalled: bool = False
     """It cannot catch up, or cannot take what a change brings to it. False before `Feature.NODE_LOADS`."""
+    is_splitting: bool = False
+    """It divides files for a move. Releases before 0.9.1 neither send nor read this and the next field."""
+    is_fetching_rest: bool = False
+    """It gets the last files of a fenced move from the node that gave it the bulk."""

@@ -26,13 +26,13 @@ class Leader:
             states, _ = states.after(step, 1, [SLOT])
         self.has_majority, self.without_bulk, self.copying = False, set(), set()
         self.install, self.is_install_logged, self.format = None, False, FORMAT_9
+        self.splitting = set()
         self.member = SimpleNamespace(
             group=group,
             raft=SimpleNamespace(is_leader=True, has_committed_own_term=True),
             slots=SimpleNamespace(states=states),
             installs=SimpleNamespace(has_move=lambda move: self.is_install_logged),
             moves=SimpleNamespace(awaits_followers=False),
-            flushing=SimpleNamespace(move_refusal=lambda: None),
         )
         self._done = []
         context = SimpleNamespace(
@@ -47,6 +47,7 @@ class Leader:
         reports = SimpleNamespace(report=lambda key, payload, now_ms: self._done.append(key[1]))
         reachability = SimpleNamespace(
             is_copying=lambda node, now_ms: node in self.copying,
+            is_splitting=lambda node, now_ms: node in self.splitting,
             series_fit=SimpleNamespace(admits_move=lambda move: True),
         )
         self._controller = MoveController(context, copies, reports, reachability)
@@ -54,6 +55,7 @@ class Leader:
     def check(self, book, now_ms=0):
         """The steps that it enters, and those that it reports."""
         state = SimpleNamespace(moves=book, format=self.format, table=SimpleNamespace(slot_map=SlotMap()))
+        state.members_of = lambda header: [SimpleNamespace(identifier=node) for node in (1, 2, 3)]
         self._done = []
         self._controller.check_data_group(SimpleNamespace(state=state), self.member, now_ms)
         return self._done
@@ -66,6 +68,16 @@ def test_the_bulk_is_reported_once_a_majority_has_it_and_no_other_member_is_stil
     assert [] == target.check(INTENDED)
     target.copying = {2}
     assert [MetaStep.COPIED] == target.check(INTENDED)
+
+
+def test_the_fence_waits_only_for_a_split_that_a_member_of_the_target_may_need():
+    """The source has the nodes 1 to 3."""
+    target = Leader(TARGET)
+    target.has_majority = True
+    target.splitting = {2}
+    for without_bulk, expected in [({2}, []), ({4}, []), ({3}, [MetaStep.COPIED]), (set(), [MetaStep.COPIED])]:
+        target.without_bulk = without_bulk
+        assert expected == target.check(INTENDED)
 
 
 def test_the_source_fences_only_after_the_copy_and_repeats_that_only_after_a_while():

@@ -43,6 +43,15 @@ class HeardLinks(NamedTuple):
     links: Links
 
 
+class MoveActivity(NamedTuple):
+    """Tells what this node does for moves."""
+
+    copied_bytes: Callable[[], int]
+    """It grows while files arrive here."""
+    is_fetching_rest: Callable[[], bool]
+    is_splitting: Callable[[int], bool]
+
+
 class Reachability:
     """Runs the rounds of probes, and keeps what the nodes have told each other in them.
 
@@ -54,13 +63,13 @@ class Reachability:
         context: Context,
         series_room: SeriesRoom,
         series_fit: SeriesFit,
-        copied_bytes: Callable[[], int],
+        moves: MoveActivity,
         refuses_data: Callable[[], bool],
     ) -> None:
-        """`copied_bytes` grows while files of moves arrive here. `refuses_data` is true while a replica takes none."""
+        """`refuses_data` is true while a replica takes no data."""
         self.series_fit = series_fit
         self._refuses_data = refuses_data
-        self._copied_bytes = copied_bytes
+        self._moves = moves
         self._last_copied_bytes = 0
         self._context = context
         self._series_room = series_room
@@ -110,8 +119,22 @@ class Reachability:
 
     def is_copying(self, node: NodeId, now_ms: int) -> bool:
         """True if files of a move have just arrived at a node, which may be this one."""
-        links = self._own if node == self._context.me.identifier else self._recent_links([node], now_ms).get(node)
-        return links is not None and links.is_copying
+        return self._links_of(node, now_ms).is_copying
+
+    def is_splitting(self, node: NodeId, now_ms: int) -> bool:
+        """True if a node divides files for a move. One with a slow disk or a bad link must not hold the others up."""
+        links = self._links_of(node, now_ms)
+        return links.is_splitting and not links.is_stalled and links.reluctance is not Reluctance.SLOW_DISK
+
+    def is_fetching_rest(self, node: NodeId, now_ms: int) -> bool:
+        """True if a node gets the last files of a fenced move in the ordinary way."""
+        return self._links_of(node, now_ms).is_fetching_rest
+
+    def _links_of(self, node: NodeId, now_ms: int) -> Links:
+        """What a node has said lately, which may be this one. A silent node does nothing."""
+        if node == self._context.me.identifier:
+            return self._own
+        return self._recent_links([node], now_ms).get(node, Links())
 
     def link_reports(self) -> dict[NodeId, LinkReport]:
         return {
@@ -183,11 +206,13 @@ class Reachability:
         if supports(cluster_format, Feature.SERIES_ROOM):
             links = replace(links, spare_series_bytes=self._series_room.spare_bytes)
         if supports(cluster_format, Feature.LINK_PROBES):
-            before, self._last_copied_bytes = self._last_copied_bytes, self._copied_bytes()
+            before, self._last_copied_bytes = self._last_copied_bytes, self._moves.copied_bytes()
             links = replace(links, is_copying=self._last_copied_bytes > before)
         if supports(cluster_format, Feature.NODE_LOADS):
             load = self.series_fit.begin_round()
             links = replace(links, series_load=load, is_stalled=self._is_stalled())
+            is_splitting = self._moves.is_splitting(self._context.clock.now_ms())
+            links = replace(links, is_splitting=is_splitting, is_fetching_rest=self._moves.is_fetching_rest())
         return links
 
     def _is_stalled(self) -> bool:

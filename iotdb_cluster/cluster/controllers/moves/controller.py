@@ -19,7 +19,6 @@ from iotdb_cluster.protocol.payloads.moves import (
 from iotdb_cluster.storage.slots.moves import (
     Adoption,
     Move,
-    MoveBook,
     MoveStep,
     Report,
     Role,
@@ -28,13 +27,10 @@ from iotdb_cluster.storage.slots.moves import (
 )
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.identity import GroupId, NodeId
 
 RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
 """A source waits so long for its target to report the end of a flipped move."""
-
-FAILED_SOURCE_WAIT_MS = 5_000
-"""If a job fails that a fence waits for, the other replicas of the source get this long to serve the move."""
 
 
 class MoveController:
@@ -44,8 +40,9 @@ class MoveController:
     stopped. This class only delays some of them. No delay is needed for safety:
 
     - An install waits for its files.
-    - The fence waits for the members of the target that are still copying the bulk. Otherwise the moved data would have
-      fewer replicas for as long as they need. It also waits while a member lacks the memory for the series.
+    - The fence waits for the members of the target that are still copying the bulk, or whose source is still splitting
+      it. Otherwise the moved data would have fewer replicas for as long as they need. It also waits while a member
+      lacks the memory for the series.
     - The release waits until the members of the target have the install, because the source has their last files.
     """
 
@@ -59,8 +56,6 @@ class MoveController:
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._release_at_ms: dict[int, int] = {}
         """For each flipped move whose release waits, when that wait ends."""
-        self._abort_at_ms: dict[int, int] = {}
-        """For each fenced move for which a job fails here, when it is given up."""
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         group, book = member.group, meta.state.moves
@@ -86,27 +81,20 @@ class MoveController:
                 self._report(MetaStep.ENDED, move, group, now_ms)
         for record in book.records:
             is_target = record.move.role_of(group) is Role.TARGET and record.decision is None
-            if is_target and not record.copied and self._may_fence(member, record.move, now_ms):
+            if is_target and not record.copied and self._may_fence(meta.state, member, record.move, now_ms):
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
-        self._abort_for_failed_jobs(member, book, now_ms)
 
-    def _abort_for_failed_jobs(self, member: DataGroupMember, book: MoveBook, now_ms: int) -> None:
-        """Writers must not wait behind a fence until the move times out. Before the flip, an abort is safe."""
-        self._abort_at_ms = {move: at_ms for move, at_ms in self._abort_at_ms.items() if book.record(move)}
-        if member.flushing.move_refusal() is None:
-            return
-        for record in book.records:
-            move = record.move
-            is_fenced = move.source == member.group and record.copied and record.decision is None
-            if is_fenced and now_ms >= self._abort_at_ms.setdefault(move.number, now_ms + FAILED_SOURCE_WAIT_MS):
-                self._report(MetaStep.ABORT, move, member.group, now_ms)
-
-    def _may_fence(self, member: DataGroupMember, move: Move, now_ms: int) -> bool:
+    def _may_fence(self, state: MetaState, member: DataGroupMember, move: Move, now_ms: int) -> bool:
         """True if a majority has the bulk, no other member is on its way there, and all have memory for its series."""
         if not self._copies.is_copied(member, move.number) or not self._reachability.series_fit.admits_move(move):
             return False
         others = self._copies.members_without_bulk(member, move.number)
-        return not any(self._reachability.is_copying(node, now_ms) for node in others)
+        if any(self._reachability.is_copying(node, now_ms) for node in others):
+            return False
+        # A member waits for the split of its own replica of the source. Without one, it may wait for any of them.
+        sources = {node.identifier for node in state.members_of(NodeId(move.source))}
+        awaited = others if others.issubset(sources) else sources
+        return not any(self._reachability.is_splitting(node, now_ms) for node in awaited)
 
     def _install(self, member: DataGroupMember, move: Move) -> GroupStep | None:
         """The install of a move; None while it must wait.

@@ -91,6 +91,10 @@ class CopyController:
         """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
         return sum(progress.new_bytes for progress in self.progress.copy().values())
 
+    def is_fetching_rest(self) -> bool:
+        """True while the last files of a move arrive in the ordinary way. An abort could not make that any shorter."""
+        return any(progress.is_fetching_rest for progress in self.progress.copy().values())
+
     def waits_for_room(self) -> bool:
         return any(progress.waits_for_room for progress in self.progress.copy().values())
 
@@ -218,7 +222,13 @@ class CopyController:
         check_install(member.store, self._cluster.state, source.content)
         has_own_files = self._sources.may_choose_own_files
         fetch = Fetch(member, move.number, source, progress, Pace.AT_ONCE)
-        fetched = await self._fetch(fetch, move.slots, seals=has_own_files)
+        # Another source may cost as much as the whole history, and attempts that keep failing are no progress.
+        progress.is_fetching_rest = source.node == progress.source and not progress.has_begun_rest
+        progress.has_begun_rest = True
+        try:
+            fetched = await self._fetch(fetch, move.slots, seals=has_own_files)
+        finally:
+            progress.is_fetching_rest = False
         content = fetched.without_files() if has_own_files else fetched
         fence_index = content.covered.index
         install = GroupStep(MoveStep.INSTALL, move.number, move.slots, fence_index, content.encode(), not has_own_files)

@@ -80,6 +80,9 @@ class CopyProgress:
     """When a source first refused the bulk."""
     fenced_since_ms: int | None = None
     """When this node first asked for the files behind the fence."""
+    has_begun_rest: bool = False
+    is_fetching_rest: bool = False
+    """True during the first attempt at these files, if they come from the source of the bulk."""
     last_copied: PlannedOffer | None = None
     """The last offer whose planned files have all arrived."""
     last_round_bytes: int | None = None

@@ -19,6 +19,7 @@ from iotdb_cluster.protocol.payloads.moves import (
     progress_payload,
 )
 from iotdb_cluster.storage.slots.moves import (
+    Move,
     MoveBook,
     MoveRecord,
 )
@@ -35,12 +36,17 @@ log = structlog.get_logger()
 LEAST_BYTES_PER_MS = 1_000
 """A move gets more time before its first bytes arrive, as if its files were divided at 1 MB/s."""
 
+LEAST_FENCE_MS = 5_000
+FENCE_ELECTIONS = 3
+"""However short the write deadline is, a fence may last so long, and for so many election timeouts."""
+
 
 class Stage(NamedTuple):
-    """Whether an undecided move is copied, and since when this leader has seen no progress of it."""
+    """The bulk or the fence of an undecided move, as this leader has seen it."""
 
     is_copied: bool
-    since_ms: int
+    begun_at_ms: int
+    advanced_at_ms: int
 
 
 class PlanInputs(NamedTuple):
@@ -72,6 +78,8 @@ class MovePlanner:
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._stages: dict[int, Stage] = {}
         """Of the undecided moves, by number."""
+        self._ended_fences: dict[tuple[GroupId, GroupId], set[int]] = {}
+        """By source and target, the moves of the present change that this leader has aborted behind their fence."""
         self._planned_for: PlanInputs | None = None
         self._plan = DueMoves()
         self._logged_round: int | None = None
@@ -98,6 +106,8 @@ class MovePlanner:
         """As leader of the meta group, plan, start the next moves and abort those that are stuck or useless."""
         book, placement = meta.state.moves, meta.state.placement
         self._abort_stuck_and_useless(meta.state, roster, now_ms)
+        if self._ended_fences and not self.moving_headers(meta, roster):
+            self._ended_fences = {}
         if not all(map(roster.is_settled_group, roster.groups)):
             return
         if placement.due:
@@ -131,36 +141,65 @@ class MovePlanner:
         undecided = {record.move.number: record for record in state.moves.records if record.decision is None}
         self._stages = {number: stage for number, stage in self._stages.items() if number in undecided}
         for number, record in undecided.items():
-            stage = self._stages.get(number)
+            stage = self._present_stage(record, state, now_ms)
+            self._stages[number] = stage
             if NodeId(record.move.target) in roster.leaving:
                 # The slots would have to move again, and the removal would wait for both copies.
                 self._abort(number, now_ms)
-            elif stage is None or stage.is_copied != record.copied or self._is_copying(record, state, now_ms):
-                self._stages[number] = Stage(record.copied, now_ms)
-            elif now_ms - stage.since_ms >= self._timeout_ms(record, state.placement):
+            elif record.copied:
+                self._check_fence(record.move, stage, now_ms)
+            elif now_ms - stage.advanced_at_ms >= self._bulk_timeout_ms(record, state.placement):
                 log.warning("move_without_progress", move=number)
                 self._abort(number, now_ms)
 
-    def _is_copying(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
-        """True if a member of the target gets files. It copies one move after the other, so this one may wait its turn.
+    def _present_stage(self, record: MoveRecord, state: MetaState, now_ms: int) -> Stage:
+        stage = self._stages.get(record.move.number)
+        if stage is None or stage.is_copied != record.copied:
+            return Stage(record.copied, now_ms, now_ms)
+        return stage._replace(advanced_at_ms=now_ms) if self._is_advancing(record, state, now_ms) else stage
 
-        Behind the fence, writers wait. So that stage has a fixed time.
+    def _is_advancing(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
+        """True if a node of the move is at work. It serves one move after the other, so this one may wait its turn.
+
+        Behind the fence, writers wait. So there, only the work counts that the next attempt would need, too.
         """
-        members = state.members_of(NodeId(record.move.target))
-        return not record.copied and any(self._reachability.is_copying(node.identifier, now_ms) for node in members)
+        targets = [node.identifier for node in state.members_of(NodeId(record.move.target))]
+        if record.copied:
+            return any(self._reachability.is_fetching_rest(node, now_ms) for node in targets)
+        sources = [node.identifier for node in state.members_of(NodeId(record.move.source))]
+        is_splitting = any(self._reachability.is_splitting(node, now_ms) for node in sources)
+        return is_splitting or any(self._reachability.is_copying(node, now_ms) for node in targets)
+
+    def _check_fence(self, move: Move, stage: Stage, now_ms: int) -> None:
+        """Abort a move whose fence is stuck, before its writers give up.
+
+        An abort repeats the copy. So each attempt gets twice the time, and a move that needs a long fence still ends.
+        """
+        settings = self._context.settings
+        least_ms = max(LEAST_FENCE_MS, FENCE_ELECTIONS * settings.election_timeout_max_ms)
+        ended = self._ended_fences.get((move.source, move.target), set())
+        limit_ms = max(least_ms, settings.write_deadline_ms // 2) * 2 ** len(ended - {move.number})
+        fenced_ms = now_ms - stage.begun_at_ms
+        if now_ms - stage.advanced_at_ms < limit_ms and fenced_ms < self._timeout_ms:
+            return
+        if move.number not in ended:
+            log.warning("move_without_progress", move=move.number, fenced_ms=fenced_ms)
+            self._ended_fences[move.source, move.target] = ended | {move.number}
+        self._abort(move.number, now_ms)
 
     def _abort(self, move: int, now_ms: int) -> None:
         self._propose(("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
 
-    def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """How long a move may show no progress. Dividing the files of a large database shows none."""
-        timeout_ms = 1_000 * (self._settings or MoveSettings()).timeout_s
-        if record.copied:
-            return timeout_ms
+    @property
+    def _timeout_ms(self) -> int:
+        return 1_000 * (self._settings or MoveSettings()).timeout_s
+
+    def _bulk_timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
+        """How long the bulk may show no progress. A split shows none while it waits, or on an earlier release."""
         # The whole database counts, because all of its files are divided before any of its buckets is copied.
         slots = set(record.move.slots)
         size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
-        return timeout_ms + size // LEAST_BYTES_PER_MS
+        return self._timeout_ms + size // LEAST_BYTES_PER_MS
 
     def _propose(self, key: object, payload: Payload, now_ms: int) -> None:
         if self._repeats.allows(key, now_ms):

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.splits import SplitState, split_state
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.metagroup.view import ClusterView
-from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.storage.slots.moves import MoveRecord
 from iotdb_cluster.types.identity import GroupId, LogIndex
 
@@ -49,16 +49,9 @@ class MoveProgress:
         lacks_room = progress is not None and progress.waits_for_room
         # A node copies one move after the other, so a move that waits for its turn is not stuck.
         is_advancing = is_copying and progress is not None and not record.copied
-        source = self._groups.get(record.move.source)
-        if source is not None and record.decision is None and source.store.files.has_splits:
-            try:
-                source.store.jobs.check_split(source.slots.in_slots(record.move.slots))
-            except DiskNearlyFull:
-                lacks_room = True
-            except Busy:
-                # Dividing a large file takes long, and shows nothing until it is done.
-                # A flush is no progress: it goes first, so a load at full speed can hold the move up.
-                is_advancing |= source.flushing.is_busy and not source.flushing.is_flushing
+        split = split_state(self._groups, record)
+        lacks_room |= split is SplitState.LACKS_ROOM
+        is_advancing |= split is SplitState.RUNNING
         if last is None or is_advancing or record != last.record or new_bytes > last.new_bytes:
             return SeenMove(record, new_bytes, now_ms, lacks_room)
         return SeenMove(record, new_bytes, last.advanced_at_ms, lacks_room)

@@ -1,0 +1,50 @@
+"""Notices that this node divides files for a move, which shows no bytes (docs/internals/moves.md, "Splits")."""
+
+from enum import Enum
+
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.errors import Busy, DiskNearlyFull
+from iotdb_cluster.storage.slots.moves import MoveRecord
+
+PAUSE_MAX_MS = 10_000
+"""A split still counts as running for so long after its last job. Flushes and fences of other moves interrupt it."""
+
+
+class SplitState(Enum):
+    IDLE = "idle"
+    """No split is needed here, or it waits for other work, or its last job has failed."""
+    RUNNING = "running"
+    LACKS_ROOM = "lacks room"
+
+
+def split_state(groups: DataGroups, record: MoveRecord) -> SplitState:
+    """Tell what this node's replica of the source does for a move."""
+    source = groups.get(record.move.source)
+    if source is None or record.decision is not None or not source.store.files.has_splits:
+        return SplitState.IDLE
+    try:
+        source.store.jobs.check_split(source.slots.in_slots(record.move.slots))
+    except DiskNearlyFull:
+        return SplitState.LACKS_ROOM
+    except Busy:
+        # Merges take turns with a split. A flush is no progress: it goes first, so it can hold the move up.
+        jobs = source.flushing
+        if jobs.is_busy and not jobs.is_flushing and jobs.move_refusal() is None:
+            return SplitState.RUNNING
+    return SplitState.IDLE
+
+
+class SplitWatch:
+    """Follows the splits of this node for its probes. In a turn."""
+
+    def __init__(self, cluster: ClusterView, groups: DataGroups) -> None:
+        self._cluster = cluster
+        self._groups = groups
+        self._running_until_ms = 0
+
+    def is_splitting(self, now_ms: int) -> bool:
+        records = self._cluster.state.moves.records
+        if any(split_state(self._groups, record) is SplitState.RUNNING for record in records):
+            self._running_until_ms = now_ms + PAUSE_MAX_MS
+        return now_ms < self._running_until_ms
