@@ -113,6 +113,35 @@ def log_in(page: Page, user: str, password: str) -> None:
 # -- data
 
 
+RECORD_CUT_LABELS = """() => {
+  window.cutLabels = [];
+  const draw = CanvasRenderingContext2D.prototype.fillText;
+  CanvasRenderingContext2D.prototype.fillText = function (text, x, y) {
+    if (x + this.measureText(text).actualBoundingBoxRight > this.canvas.width) window.cutLabels.push(text);
+    if (text === "22:21:00") window.hasLastLabel = true;
+    draw.call(this, text, x, y);
+  };
+}"""
+
+
+def test_the_end_of_a_range_is_cut_off_neither_in_its_field_nor_on_the_axis(
+    visit: Visit, http: Http, machine: str
+) -> None:
+    page = visit(http, chart_of(machine, "oil"))
+    expect(counts(page)).to_have_text("6000")
+    end = page.get_by_label("To", exact=True)
+    default_end = end.input_value()
+
+    page.evaluate(RECORD_CUT_LABELS)
+    page.get_by_label("From", exact=True).fill("2023-11-14 22:20")
+    end.fill("2023-11-14 22:21:00.001")
+    end.press("Enter")
+    wait_for(lambda: page.evaluate("window.hasLastLabel"), "the axis is drawn")
+    fits = end.evaluate("field => field.scrollWidth <= field.clientWidth")
+
+    assert ("2023-11-14 23:53:20", True, []) == (default_end, fits, page.evaluate("window.cutLabels"))
+
+
 def test_a_first_visit_in_a_cluster_that_counts_in_nanoseconds(visit: Visit, tmp_path: Path) -> None:
     with (
         one_node(tmp_path, timestamp_precision="ns") as node,

@@ -34,6 +34,8 @@ const TIMES = [
   [1, "{HH}:{mm}:{ss}", "\n{D} {MMM} {YYYY}", null, "\n{D} {MMM}", null, null, null, 1],
   [0.001, ":{ss}.{fff}", "\n{D} {MMM} {YYYY} {HH}:{mm}", null, "\n{D} {MMM} {HH}:{mm}", null, "\n{HH}:{mm}", null, 1],
 ];
+// A label is centred on its time, so half of the last one may lie beyond the plot.
+const TIME_LABEL_WIDTH = 68;
 
 // uPlot takes neither BigInt nor NaN. The tip shows the exact value.
 const finite = (column) => column.map((value) => (value !== null && Number.isFinite(Number(value)) ? Number(value) : null));
@@ -119,11 +121,11 @@ export class Chart {
     const padding = isStates ? 0 : 7;
     const plot = new uPlot({
       width: this.width, height: height + (hasTimeAxis ? TIME_AXIS_HEIGHT : 0), series: [{}, ...series], bands,
-      padding: [padding, 14, hasTimeAxis ? 0 : padding, isStates ? indent : 0],
+      padding: [padding, TIME_LABEL_WIDTH / 2, hasTimeAxis ? 0 : padding, isStates ? indent : 0],
       legend: { show: false },
       scales: { x: { range: [range.from / 1000, range.to / 1000] }, y: scale },
       axes: [
-        { ...axis, space: 68, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIMES : (_, ticks) => ticks.map(() => "") },
+        { ...axis, space: TIME_LABEL_WIDTH, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIMES : (_, ticks) => ticks.map(() => "") },
         { ...axis, show: !isStates, size: indent, space: 26, values: (_, ticks) => ticks.map(tick) },
       ],
       cursor: { y: false, drag: { x: true, y: false, setScale: false }, points: marker, sync: { key: "chart", filters: { pub: (type) => type === "mousemove" } } },

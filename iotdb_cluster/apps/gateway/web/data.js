@@ -290,7 +290,13 @@ export function dataPage(place, signal) {
 
 // A long range is refreshed rarely, because it takes long to move by a pixel.
 const refreshMs = ({ from, to }) => Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, (to - from) / 1000));
-const around = (first, last) => (first === last ? between(first - 3e4, last + 3e4) : between(first, last + 1));
+
+// A range that includes both times. Its ends are whole seconds, unless that would leave much of it empty.
+function around(first, last) {
+  const [from, to] = first === last ? [first - 3e4, last + 3e4] : [first, last + 1];
+  const unit = to - from < 1e4 ? 1 : 1000;
+  return between(unit * Math.floor(from / unit), unit * Math.ceil(to / unit));
+}
 
 // The shortest end of the path that tells a series from the others.
 function labelOf(series, all) {

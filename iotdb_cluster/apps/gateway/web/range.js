@@ -77,7 +77,10 @@ export function rangeBar({ onRange, onAll }) {
     show(chosen) {
       range = chosen;
       problem.textContent = "";
-      for (const [end, input] of Object.entries(inputs)) Object.assign(input, { value: range ? shown(range[end]) : "", ariaInvalid: "false" });
+      for (const [end, input] of Object.entries(inputs)) {
+        Object.assign(input, { value: range ? shown(range[end]) : "", ariaInvalid: "false" });
+        input.classList.toggle("milliseconds", input.value.includes("."));
+      }
       presets.forEach((button) => { button.ariaPressed = String(range?.to === "now" && range.from === button.value); });
       steps.forEach((button) => { button.disabled = !range; });
     },
