@@ -199,6 +199,7 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "newest",
         "wide",
         "walk",
+        "disk --only MQTT",
         "kinds",
         "commands",
         "overload",
