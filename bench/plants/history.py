@@ -11,7 +11,7 @@ from itertools import groupby, product
 from pathlib import Path
 
 from bench.plants.layouts import FileShape, by_series, by_time
-from bench.plants.migration import migrate
+from bench.plants.migration import migrate, record_as_tested
 from bench.plants.model_file import ModelFile, write_model
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, Plant
 from bench.systems.cluster import Cluster
@@ -26,7 +26,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.system.background_time import TIME_SHARE
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, Feature, supports
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_10, Feature, supports
 from iotdb_cluster.types.precision import Precision
 
 POINT_BYTES = 1.16
@@ -40,9 +40,8 @@ _FIRST_NUMBER = 1_000
 """The names and versions of the built files begin here, after those of a cluster's first flushes."""
 
 _STORE_DIRECTORIES = ("data/*/", "data/*/*/", "data/*/summaries/*/")
-_IDLE_SHARE = 0.08
-_QUIET_SHARE = _IDLE_SHARE + TIME_SHARE
-"""A node that uses less of a core, and writes no file, only checks its files."""
+_QUIET_SHARE = 0.08
+"""A node that uses less of a core, and writes no file, only compares the CRCs of its files."""
 _QUIET_S = 5
 _LONG_QUIET_S = 60
 _LONG_WORK_S = 300
@@ -129,6 +128,7 @@ class History:
                     manifest = _manifest_with(disk, store_directory, self.files)
                     if is_migrated and manifest.format >= FORMAT_9:
                         migrate(disk, store_directory, manifest, self.plant)
+                        record_as_tested(disk, store_directory, manifest)
                     else:
                         save_manifest(disk, store_directory, replace(manifest, format=FORMAT_8))
 
@@ -168,6 +168,7 @@ def wait_until_settled(cluster: Cluster) -> None:
     """Wait until the nodes have migrated and merged their files. The check of all files goes on for hours."""
     nodes = cluster.local.nodes
     began_at_s = time.monotonic()
+    quiet_share = _QUIET_SHARE + (TIME_SHARE if _decodes_after_each_start(cluster) else 0)
 
     def directories() -> dict[Path, int]:
         found = [path for node in nodes for pattern in _STORE_DIRECTORIES for path in node.directory.glob(pattern)]
@@ -177,12 +178,18 @@ def wait_until_settled(cluster: Cluster) -> None:
         before = directories()
         quiet_s = _QUIET_S if time.monotonic() - began_at_s < _LONG_WORK_S else _LONG_QUIET_S
         used_s = cluster.cpu_ms(partial(time.sleep, quiet_s)) / 1000
-        is_quiet = used_s < _QUIET_SHARE * quiet_s * len(nodes)
+        is_quiet = used_s < quiet_share * quiet_s * len(nodes)
         # On a busy machine, a merge may get hardly any CPU time.
         is_writing = any(any(node.directory.glob("data/*/*/*.parquet.tmp")) for node in nodes)
         return is_quiet and not is_writing and directories() == before
 
     wait_for(is_settled, "the nodes have migrated and merged their files", _SETTLE_TIMEOUT_S)
+
+
+def _decodes_after_each_start(cluster: Cluster) -> bool:
+    """True only for release 0.9.0. It keeps no records of tested files, so it would not be quiet for hours."""
+    records = cluster.source_directory / "iotdb_cluster/storage/timeseries/history/tested_files.py"
+    return cluster.history_format == FORMAT_10 and not records.exists()
 
 
 def _manifest_with(disk: RealDisk, directory: str, files: list[DataFile]) -> Manifest:

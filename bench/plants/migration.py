@@ -1,14 +1,17 @@
-"""Gives a built history what a node would have made of it: stored partitions, and summaries.
+"""Gives a built history what a node would have made of it: stored partitions, summaries, and records of tests.
 
 A node needs hours for five years, because it reads each file and rations that work. Here the node's own code
 summarizes only one of the spans that have the same points at other times.
 """
 
 from dataclasses import replace
+from math import inf
 
 from bench.plants.plant import DATABASE, Plant
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.storage.columns.runs import RunStatistics
+from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
@@ -29,6 +32,13 @@ def migrate(disk: Disk, directory: str, manifest: Manifest, plant: Plant) -> Non
     tidy = files.with_states(dict.fromkeys(complete, PartitionState.TIDY))
     save_catalog(disk, directory, catalog.with_files(DATABASE, tidy))
     _write_summaries(GroupStore.open(disk, directory, settings, submit=lambda task: task()), plant)
+
+
+def record_as_tested(disk: Disk, directory: str, manifest: Manifest) -> None:
+    """Leave the records that a node has of the files that it has written. Otherwise it would decode them all."""
+    cache = ChecksumCache(disk, directory)
+    TestedFiles(cache).add(manifest.files)
+    cache.save(spare_bytes=inf)
 
 
 def _write_summaries(store: GroupStore, plant: Plant) -> None:

@@ -105,6 +105,7 @@ class EarlierFiles:
         if is_usable is None:
             try:
                 check_whole(self._disk, directory, file)
+                self._history.tested.add([file])
                 is_usable = True
             except _UNREADABLE as error:
                 log.warning("earlier_files_not_used", path=path, reason=str(error))

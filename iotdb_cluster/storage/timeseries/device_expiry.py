@@ -31,6 +31,10 @@ class DeviceExpiry:
         """The latest `until` of any device."""
         return max([database_until, *self.times.values(), *self.refused.values()])
 
+    def all_times(self, database_until: int) -> frozenset[int]:
+        """The times up to which the database and each of its rules have deleted their points."""
+        return frozenset([database_until, *self.times.values()])
+
     def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
         """If buckets with other times have moved here, only the time of the database counts until the next expiry."""
         newer = moved if moved.number > self.number else self

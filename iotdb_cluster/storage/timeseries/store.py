@@ -114,6 +114,8 @@ class GroupStore:
         # Nobody drops this store, so shared caches would keep its files open.
         store = cls(disk, directory, settings, submit, catalog, NodeCaches(settings))
         store.history.knows_generations = surviving is not None
+        if surviving is None:
+            store.history.tested.add(catalog.files)
         store.files.place.empty_directories.close()
         store.files.note_missing()
         return store

@@ -12,6 +12,7 @@ from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCach
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
 from iotdb_cluster.storage.timeseries.history.disputes import Disputes
 from iotdb_cluster.storage.timeseries.history.periods import Period, deletions_of, periods_from, periods_of
+from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles
 from iotdb_cluster.storage.timeseries.history.undecided import UndecidedNotes
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
@@ -51,6 +52,7 @@ class PresentDatabase:
     next_deletion: int
     widened: WidenedSeries
     memory: tuple[MemoryBlock | WaitingRows, ...]
+    expiry_times: frozenset[int]
 
     def periods_from(self, time: int) -> Iterator[Period]:
         """See `periods_from` in history/periods.py."""
@@ -96,6 +98,7 @@ class StoreHistory:
         self._state = state
         self._unpin = unpin
         self.cache = ChecksumCache(place.disk, place.directory)
+        self.tested = TestedFiles(self.cache)
         self.disputes = Disputes(place.disk, place.directory)
         self.undecided = UndecidedNotes(place.disk, place.directory)
         self.knows_generations = True
@@ -161,7 +164,15 @@ class StoreHistory:
             return None
         memory = (*database.frozen.open_parts(), *database.active.open_parts())
         deletions = state.deletions.all()
-        return PresentDatabase(database, database.files, deletions, state.next_deletion, state.schema.widened, memory)
+        return PresentDatabase(
+            database,
+            database.files,
+            deletions,
+            state.next_deletion,
+            state.schema.widened,
+            memory,
+            database.expiry_times,
+        )
 
     @property
     def is_copying(self) -> bool:

@@ -134,7 +134,8 @@ def test_a_period_settles_after_a_round_without_a_change_and_complete_pages_are_
         present = history.present("root.sg")
         checksums = history.checksums_of("root.sg", present.widened)
         settled.begin_round(present.files)
-        unknown = settled.unknown(present.files, deletions_of("root.sg", present.all_deletions), checksums)
+        deletions = deletions_of("root.sg", present.all_deletions)
+        unknown = settled.unknown(present.files, deletions, present.expiry_times, checksums)
         return sorted(period.first // 100 for period in unknown if checksums.computed(period))
 
     assert [] == read_in_a_round(*range(2, 8))

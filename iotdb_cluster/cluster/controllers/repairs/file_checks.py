@@ -19,6 +19,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.pull import ArrivedDamaged
 from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.usable import (
     Miswritten,
@@ -86,10 +87,13 @@ def _steps_of_pass(context: Context, groups: DataGroups) -> Iterator[bool]:
 
 
 def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
-    """Test a whole file of a store: its bytes, and then its content. The store notes the damage."""
+    """Test a whole file of a store: its bytes, and its content unless that has passed before.
+
+    The store notes the damage.
+    """
     yield from store.health.check_file(path)
     file = store.files.data_file(path)
-    if file is None:
+    if file is None or file in store.history.tested:
         return
     try:
         yield from content_steps(disk, store.history.directory, file)
@@ -101,9 +105,15 @@ def checking_steps(disk: Disk, store: GroupStore, path: str) -> Iterator[None]:
         log.warning(
             "data_file_not_checked", path=path, reason="too little memory", remedy="none: the next pass tries it"
         )
+    else:
+        # Decayed bytes may decode, too, but that says nothing about the right ones.
+        if store.health.damage_of(path) is None:
+            store.history.tested.add([file])
 
 
-def miswritten_in(disk: Disk, fetched: Iterable[tuple[DataFile, str]], *, only_footers: bool) -> list[DataFile]:
+def miswritten_in(
+    disk: Disk, tested: TestedFiles, fetched: Iterable[tuple[DataFile, str]], *, only_footers: bool
+) -> list[DataFile]:
     """Test the files that a repair has fetched, each with its path. Remove and return the miswritten ones.
 
     Replicas that have all made the same mistake would otherwise exchange their files for ever.
@@ -119,6 +129,9 @@ def miswritten_in(disk: Disk, fetched: Iterable[tuple[DataFile, str]], *, only_f
             miswritten.append(file)
         except Corruption as damage:
             raise ArrivedDamaged(f"{damage.path} has decayed since it arrived: {damage.what}") from damage
+        else:
+            if not only_footers:
+                tested.add([file])
     return miswritten
 
 

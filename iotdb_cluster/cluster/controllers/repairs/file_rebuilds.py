@@ -45,6 +45,7 @@ class FileRebuilds:
                 check_inputs([(file, self._staging.path_of(file)) for file in inputs])
                 fetched = replace(rebuild, inputs=inputs)
                 manifest, new = rebuilt(place, self._member.group, manifest, fetched, self._space_limit.check)
+                history.tested.add(new)
                 written += new
                 keep_aside(place.disk, f"{history.directory}/{rebuild.damaged.directory_path}", self._space_limit.check)
         except RequestError as error:

@@ -4,6 +4,7 @@ A copy computes a checksum that it needs and lacks. So nothing depends on this w
 the time until replicas that differ show in `status` (docs/internals/storage.md, "Periods and their checksums").
 """
 
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -49,8 +50,6 @@ class _Replica:
     compare_at_ms: int
     rounds: ComparisonRounds
     databases: dict[str, SettledPeriods] = field(default_factory=dict)
-    unread: list[str] = field(default_factory=list)
-    """The databases that the present round has yet to look at."""
 
 
 class HistoryChecks:
@@ -63,6 +62,8 @@ class HistoryChecks:
         self._context = context
         self._groups = groups
         self._replicas: dict[DataGroupMember, _Replica] = {}
+        self._unread: deque[tuple[DataGroupMember, str]] = deque()
+        """The databases that the present round has not finished, in the order of their turns."""
         self._round_at_ms = 0
         self.undecided_disputes = 0
         """As of the last step, so that a report need not wait for the disk."""
@@ -80,7 +81,7 @@ class HistoryChecks:
     @property
     def is_reading(self) -> bool:
         """True while the present round has periods left, so that the next step should follow soon."""
-        return any(replica.unread for replica in self._replicas.values())
+        return bool(self._unread)
 
     async def step(self, is_stopping: Callable[[], bool]) -> None:
         clock = self._context.clock
@@ -121,9 +122,18 @@ class HistoryChecks:
             replica.databases = {each.owner.path: known.get(each.owner.path) or SettledPeriods() for each in present}
             for database in present:
                 replica.databases[database.owner.path].begin_round(database.files)
-            replica.unread = sorted(replica.databases)
+        # Those that are left from the last round keep their places, so each gets its turn even if no round ends.
+        databases = [(member, path) for member, replica in self._replicas.items() for path in sorted(replica.databases)]
+        self._unread = deque(dict.fromkeys([*self._unread, *databases]))
         for member in self._members():
-            _save_checksums(member)
+            _limit_cache(member)
+        self.save()
+
+    def save(self) -> None:
+        """Write the new checksums and records of tested files. A replica without others has some, too."""
+        for member in self._members():
+            if not member.is_closed:
+                member.store.history.cache.save(member.room.copy_room_bytes())
 
     def _peers_of(self, member: DataGroupMember) -> list[NodeId]:
         membership = member.raft.membership
@@ -139,33 +149,33 @@ class HistoryChecks:
             background.note_pending(Work.CHECKSUMS, sum(periods.pending_files for periods in databases))
 
     def _read_until(self, until_ms: int, is_stopping: Callable[[], bool]) -> None:
-        for member, replica in self._replicas.items():
-            had_work = bool(replica.unread)
-            while replica.unread and self._has_read(member, replica, until_ms, is_stopping):
-                replica.unread.pop()
-            if replica.unread:
+        """Let the databases take turns, so that years of history in one do not hold up the others."""
+        while self._unread:
+            member, path = self._unread[0]
+            if not self._has_read(member, path, until_ms, is_stopping):
+                self._unread.rotate(-1)
                 return
-            if had_work and not member.is_closed:
-                member.store.history.cache.save(member.room.copy_room_bytes())
+            self._unread.popleft()
+            if not self._unread:
+                self.save()
 
-    def _has_read(
-        self, member: DataGroupMember, replica: _Replica, until_ms: int, is_stopping: Callable[[], bool]
-    ) -> bool:
-        """Compute the checksums that the last unread database lacks. False if the time is over before that."""
-        path, history = replica.unread[-1], member.store.history
+    def _has_read(self, member: DataGroupMember, path: str, until_ms: int, is_stopping: Callable[[], bool]) -> bool:
+        """Compute the checksums that a database lacks. False if the time is over before that."""
+        history = member.store.history
+        replica = self._replicas.get(member)
 
         def check_stop() -> None:
             if member.is_closed or is_stopping():
                 raise _Stopped
 
-        if member.is_closed:
+        if member.is_closed or replica is None or path not in replica.databases:
             return True
         with history.pinned(path) as present:
             if present is None:
                 return True
             checksums = history.checksums_of(path, present.widened)
             deletions = deletions_of(path, present.all_deletions)
-            for period in replica.databases[path].unknown(present.files, deletions, checksums):
+            for period in replica.databases[path].unknown(present.files, deletions, present.expiry_times, checksums):
                 try:
                     checksums.computed(period, check_stop)
                 except FileDamaged:
@@ -185,15 +195,13 @@ class HistoryChecks:
         replica.compare_at_ms = self._context.clock.now_ms() + pause_ms
 
 
-def _save_checksums(member: DataGroupMember) -> None:
-    """A replica without others has checksums, too, from the proofs of its jobs."""
+def _limit_cache(member: DataGroupMember) -> None:
     history = member.store.history
     present = filter(None, map(history.present, member.store.schema.databases()))
     file_count = sum(len(page.files) for database in present for page in database.files.pages)
     # A copy has saved the checksums of files that are not part of the store yet.
     if not history.is_copying and len(history.cache) > KEYS_PER_FILE * file_count:
         _forget_outdated(member)
-    history.cache.save(member.room.copy_room_bytes())
 
 
 def _forget_outdated(member: DataGroupMember) -> None:

@@ -208,6 +208,7 @@ class RepairController:
             idle_ms = REPAIR_AGAIN_MS if self._damaged or self._start_files.has_damage else IDLE_MS
             has_work = is_reading or self.history.is_reading
             await pause(Deadline.after(clock, BLOCK_PAUSE_MS if has_work else idle_ms), end)
+        self.history.save()
         if any(not self._other_voters(member.raft.membership) for member in self._groups):
             await self._check_before_stop()
 
@@ -411,7 +412,7 @@ class RepairController:
     ) -> None:
         """Fetch and test the helper's files, install them, and put the replica into use again."""
         group, store = member.group, member.store
-        check = partial(self._check_fetched, search, takes_invalid=takes_invalid)
+        check = partial(self._check_fetched, store, search, takes_invalid=takes_invalid)
         if offers.rebuilds:
             report = partial(self._maker.hooks.receiver.note_copy, group)
             try:
@@ -429,9 +430,9 @@ class RepairController:
         await self._context.runtime.run_in_turn(partial(self._add, group, store))
 
     def _check_fetched(
-        self, search: RangeSearch, fetched: Sequence[tuple[DataFile, str]], *, takes_invalid: bool
+        self, store: GroupStore, search: RangeSearch, fetched: Sequence[tuple[DataFile, str]], *, takes_invalid: bool
     ) -> None:
-        miswritten = miswritten_in(self._context.disk, fetched, only_footers=takes_invalid)
+        miswritten = miswritten_in(self._context.disk, store.history.tested, fetched, only_footers=takes_invalid)
         for file in miswritten:
             # Without a usable footer, a file is of as little use as a decayed one.
             search.note_unusable(file, UnknownCause.DECAYED if takes_invalid else UnknownCause.INVALID)

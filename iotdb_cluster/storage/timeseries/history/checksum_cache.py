@@ -4,7 +4,7 @@ Layout: records of 36 bytes, little-endian: the key of a period (`Period.key`), 
 these 32 bytes. Another kind of checksum would come with other keys, so the file needs no version.
 
 The file is only a cache. A key names all that its checksum depends on, so a record can never be outdated. One that is
-lost or damaged is computed again.
+lost or damaged is computed again. `tested_files.py` keeps its records here, too.
 """
 
 import struct

@@ -13,6 +13,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries
 from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
 from iotdb_cluster.storage.timeseries.history.periods import Period, periods_of
+from iotdb_cluster.storage.timeseries.history.tested_files import TestedFiles, record_key
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles, related_sets
@@ -52,7 +53,8 @@ class PeriodChecksums:
     def keys(self, period: Period) -> set[bytes]:
         """The keys of the cache that are worth keeping for a period."""
         tiles = [replace(period, files=(file,)) for file in period.files if file.is_tile]
-        return {key for part in (period, *tiles) for key in self._own_keys(part)}
+        of_checksums = {key for part in (period, *tiles) for key in self._own_keys(part)}
+        return of_checksums | set(map(record_key, period.files))
 
     def _own_keys(self, period: Period) -> set[bytes]:
         whole = replace(period, deletions=())
@@ -71,7 +73,11 @@ class PeriodChecksums:
         self._cache.put(period.key(self.conversions), checksum)
 
     def remember_proved(self, written: FileChecksums, files: FileSet) -> None:
-        """Take the checksums of a job's new files, where these are tiles or whole periods. They need no conversion."""
+        """Record a job's new files as tested, and take the checksums of tiles and whole periods among them.
+
+        New files need no conversion.
+        """
+        TestedFiles(self._cache).add(written)
         for period in periods_of(written, ()):
             parts = [replace(period, files=(file,)) for file in period.files if file.is_tile]
             if len(files.between(period.first, period.last)) == len(period.files):

@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import dropwhile
 from operator import attrgetter
@@ -32,6 +32,10 @@ class Period:
     @property
     def size(self) -> int:
         return sum(file.size for file in self.files)
+
+    def is_expiring(self, expiry_times: Container[int]) -> bool:
+        """True if an expiry has come only part of the way through it. Each further step gives it another key."""
+        return any(each.is_expiry(expiry_times) and each.until < self.last for each in self.deletions)
 
     def summary(self, checksum: Checksum | None) -> PeriodSummary:
         return PeriodSummary(self.first, self.last, self.size, checksum)

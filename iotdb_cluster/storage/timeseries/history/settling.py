@@ -1,16 +1,16 @@
 """Finds the periods of a database that have settled, and whose checksums are still unknown."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import takewhile, zip_longest
 
 from iotdb_cluster.storage.timeseries.history.checksums import PeriodChecksums
-from iotdb_cluster.storage.timeseries.history.periods import Period, periods_from
+from iotdb_cluster.storage.timeseries.history.periods import Period, clipped, periods_from
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_set import CatalogPage, FileSet
 from iotdb_cluster.types.precision import GREATEST_TIME
 
-_PageState = tuple[CatalogPage | None, bytes, tuple[Deletion, ...]]
-"""What else the checksums of a page's periods depend on: the next page, the widened series, and its deletions."""
+_PageState = tuple[CatalogPage | None, bytes, frozenset[tuple[Deletion, bool]]]
+"""What else the work on a page's periods depends on: the next page, the widened series, and `_deletions_in` it."""
 
 
 class SettledPeriods:
@@ -18,16 +18,21 @@ class SettledPeriods:
 
     That holds whatever its times are, so an import of old data settles like new data. Pages whose periods all have
     checksums are skipped, so a round costs what has changed since the last one.
+
+    A period in which an expiry is advancing needs no checksum, because the next expiry would outdate it.
     """
 
     def __init__(self) -> None:
         self._settled: FileSet | None = None
         self._latest: FileSet | None = None
         self._complete: dict[CatalogPage, _PageState] = {}
+        self._visited: set[int] = set()
+        """The first times of the periods that this round has given. Else deletions could keep it from ending."""
 
     def begin_round(self, files: FileSet) -> None:
         self._settled = self._latest
         self._latest = files
+        self._visited = set()
         self._complete = {page: self._complete[page] for page in files.pages if page in self._complete}
 
     @property
@@ -36,24 +41,45 @@ class SettledPeriods:
         pages = () if self._latest is None else self._latest.pages
         return sum(len(page.files) for page in pages if page not in self._complete)
 
-    def unknown(self, files: FileSet, deletions: Sequence[Deletion], checksums: PeriodChecksums) -> Iterator[Period]:
+    def unknown(
+        self, files: FileSet, deletions: Sequence[Deletion], expiry_times: Container[int], checksums: PeriodChecksums
+    ) -> Iterator[Period]:
         """The settled periods without a checksum, latest page first. The caller computes each before it goes on."""
         settled = self._settled
         if settled is None:
             return
         for page, following in reversed(list(zip_longest(files.pages, files.pages[1:]))):
-            near = tuple(each for each in deletions if each.hides_in(page.least_clean, page.min_time, page.max_time))
-            state = following, checksums.conversions, near
+            state = following, checksums.conversions, _deletions_in(page, following, deletions, expiry_times)
             if self._complete.get(page) == state:
                 continue
             is_complete = True
             for period in _beginning_in(page, following, files, deletions):
+                if period.is_expiring(expiry_times) or checksums.known(period) is not None:
+                    continue
                 is_intact = not any(file.directory_path in checksums.damaged for file in period.files)
-                if checksums.known(period) is None and is_intact and all(file in settled for file in period.files):
+                if is_intact and period.first not in self._visited and all(file in settled for file in period.files):
+                    self._visited.add(period.first)
                     yield period
                 is_complete &= checksums.known(period) is not None
             if is_complete:
                 self._complete[page] = state
+
+
+def _deletions_in(
+    page: CatalogPage, following: CatalogPage | None, deletions: Sequence[Deletion], expiry_times: Container[int]
+) -> frozenset[tuple[Deletion, bool]]:
+    """Return the deletions as far as they matter to a page, each with whether it is an expiry.
+
+    The TTL of a device repeats its deletion over all older pages with a new number and end. That changes none of them.
+    """
+    near = [each for each in deletions if each.hides_in(page.least_clean, page.min_time, page.max_time)]
+    if not near:
+        return frozenset()
+    last = max(page.max_time, (following or page).max_time)
+    unapplied = max([file.clean for file in page.files]) + 1
+    return frozenset(
+        (clipped(each, page.min_time, last, min(each.number, unapplied)), each.is_expiry(expiry_times)) for each in near
+    )
 
 
 def _beginning_in(

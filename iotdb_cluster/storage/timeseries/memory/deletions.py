@@ -1,6 +1,6 @@
 """Deletions, which are kept until a flush or compaction has dropped the deleted points."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -53,6 +53,10 @@ class Deletion:
     def hides_in(self, clean: int, first: int, last: int) -> bool:
         """True if a file with this `clean`, and with times from `first` to `last`, may contain deleted points."""
         return clean < self.number and self.since <= last and first <= self.until
+
+    def is_expiry(self, expiry_times: Container[int]) -> bool:
+        """True if a TTL will repeat it with a later end. The times are those of `DeviceExpiry.all_times`."""
+        return self.since == LEAST_TIME and self.until in expiry_times
 
     def covers(self, other: "Deletion") -> bool:
         """True if it deletes every time, bucket and device that the other one deletes."""

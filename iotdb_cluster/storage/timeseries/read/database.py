@@ -62,6 +62,10 @@ class Database:
             losses=content.losses,
         )
 
+    @property
+    def expiry_times(self) -> frozenset[int]:
+        return self.device_expiry.all_times(self.expired)
+
     def bare_content(self) -> DatabaseContent:
         """What a manifest says about the database, except for its files and series."""
         return DatabaseContent(

@@ -1,0 +1,40 @@
+"""Records which data files this node has tested whole (docs/internals/storage.md, "Usable files")."""
+
+import hashlib
+import json
+from collections.abc import Iterable
+
+import pyarrow as pa
+
+from iotdb_cluster.storage.timeseries.history.checksum_cache import ChecksumCache
+from iotdb_cluster.storage.timeseries.history.periods import KEY_BYTES
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.periods import Checksum
+
+
+class TestedFiles:
+    """The same decoder gets the same rows from the same bytes, so a later check of these files compares only CRCs.
+
+    A record is a key in the cache of checksums, with an empty checksum. A lost one costs only another test.
+    """
+
+    def __init__(self, cache: ChecksumCache) -> None:
+        self._cache = cache
+
+    def __contains__(self, file: DataFile) -> bool:
+        return self._cache.get(record_key(file)) is not None
+
+    def add(self, files: Iterable[DataFile]) -> None:
+        """Record files that have passed the whole test on this node. The word of another node does not count."""
+        for file in files:
+            self._cache.put(record_key(file), Checksum())
+
+
+def record_key(file: DataFile) -> bytes:
+    """Return a digest of all that the test depends on: the decoder, the bytes, and what the catalog says about them.
+
+    No period has such a key, so a checksum from another replica cannot pass for a record.
+    """
+    content = [file.digest.hex(), file.block_checks, file.rows, file.min_time, file.max_time, file.series]
+    text = json.dumps([pa.__version__, *content])
+    return hashlib.blake2b(text.encode(), digest_size=KEY_BYTES, person=b"tested file").digest()
