@@ -82,7 +82,8 @@ class History:
         shifts = range(self._begin_ms - END_MS, now_ms - END_MS, self.plant.period_ms)
         copies = enumerate(product(shifts, period))
         files = [model.entry(file_name(number), shift, number) for number, (shift, model) in copies]
-        spans = [due.span for due in due_spans(FileSet.of(files, StoreSettings()), OrderingLimits())]
+        limits = OrderingLimits(ended_before=now_ms - 1)
+        spans = [due.span for due in due_spans(FileSet.of(files, StoreSettings()), limits)]
         return {max(first, self._begin_ms): last + 1 for first, last in spans}
 
     def _add_copies(self, models: Sequence[ModelFile], begin_ms: int) -> None:

@@ -4,6 +4,7 @@ import shlex
 import shutil
 from itertools import product
 from random import Random
+from unittest.mock import patch
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -11,6 +12,7 @@ import pytest
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.pending import drive
+from iotdb_cluster.storage.timeseries.ordering import planning
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.apps.backup.conftest import Server, command
 from tests.apps.backup.published import DAY
@@ -101,7 +103,9 @@ class Plant(Server):
     def _forget(self, series, times):
         self.points = {key: value for key, value in self.points.items() if key[0] != series or key[1] not in times}
 
+    @patch.object(planning, "_SWEPT_LATE_SHARE", 0)
     def order(self):
+        """Even single late points go into their tiles."""
         (member,) = self.node._process._node.groups
 
         def try_to_order():

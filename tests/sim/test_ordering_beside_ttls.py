@@ -13,7 +13,7 @@ from tests.sim.test_ordering_scenes import HISTORY, LIMITS, hours_of_tiles, step
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(("expired_hours", "expected"), [(1, set()), (7, {6})])
+@pytest.mark.parametrize(("expired_hours", "expected"), [(1, set()), (7, {6, 1})])
 def test_a_ttl_limits_only_the_spans_that_still_have_its_points(expired_hours, expected, monkeypatch):
     monkeypatch.setattr(ordering_keeper, "TTL_SHARE", 1 / 1_000)
 

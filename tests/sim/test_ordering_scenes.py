@@ -1,5 +1,7 @@
 """Nodes order their history by themselves, within the limits of their disks and TTLs."""
 
+from unittest.mock import patch
+
 import pytest
 
 from iotdb_cluster.cluster.controllers.repairs import history_checks
@@ -7,8 +9,20 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.node import ordering_keeper
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
-from tests.sim.stories.background import AddNode, DamageFile, Flush, Heal, Restart, Restore, Spread, Status, TurnOff
-from tests.sim.stories.model import HOUR_MS
+from tests.sim.stories.background import (
+    AddNode,
+    DamageFile,
+    Flush,
+    Heal,
+    Restart,
+    Restore,
+    Spread,
+    Status,
+    Sweep,
+    TurnOff,
+)
+from tests.sim.stories.changes import Delete
+from tests.sim.stories.model import HOUR_MS, time_of
 from tests.sim.stories.ordering import Order
 from tests.sim.stories.questions import Points
 from tests.sim.stories.run import check
@@ -31,7 +45,8 @@ HISTORY = [
     for first in range(0, 30, 6)
     for step in (Write("root.a", ("d", "e"), ("s INT32", "t DOUBLE"), tuple(range(first, first + 6))), Flush())
 ]
-"""Five partitions of 90 minutes. The first four are one span."""
+"""Five partitions of 90 minutes. The first four are one span. Only the step `Order` takes the last, which is young."""
+ONE_SPAN = HISTORY[:-2]
 
 
 @pytest.fixture(autouse=True)
@@ -90,6 +105,28 @@ def test_the_shortest_ttl_of_a_database_limits_its_spans(rule, hours, monkeypatc
     check(Setup(limits=LIMITS), *HISTORY, set_ttl, Points("root.a"))
 
 
+def test_a_span_that_is_given_up_is_not_logged_as_ordered():
+    @step_of
+    def drop_its_first_input(cluster):
+        ordering = cluster.replicas()[0].store.ordering
+        cluster.until(lambda: ordering.is_running)
+        with patch.object(ordering_keeper, "log") as log:
+            cluster.execute(f"DELETE FROM root.a.** WHERE time <= {time_of(5)}")
+            cluster.execute("FLUSH")
+            cluster.until(lambda: log.info.called)
+        assert ["span_postponed"] == [call.args[0] for call in log.info.call_args_list]
+
+    check(Setup(limits=LIMITS), *ONE_SPAN, Order(job_ms=500), drop_its_first_input)
+
+
+def test_a_sweep_frees_deleted_times_although_no_new_point_causes_a_flush():
+    @step_of
+    def half_is_left(cluster):
+        assert [{3}] == hours_of_tiles(cluster)
+
+    check(Setup(limits=LIMITS), *ONE_SPAN, Order(), Delete("root.a", (0, 11)), Sweep(), half_is_left)
+
+
 def test_ordering_waits_for_a_copy():
     @step_of
     def copy(cluster):
@@ -139,7 +176,7 @@ def test_history_of_an_earlier_release_waits_for_the_statement_which_outlasts_a_
 def test_tiles_go_through_a_return_a_repair_a_move_and_a_restore():
     @step_of
     def all_have_tiles(cluster):
-        assert [{6}] * 3 == hours_of_tiles(cluster)
+        assert [{6, 1}] * 3 == hours_of_tiles(cluster)
 
     check(
         Setup(nodes=3, replicas=3, limits=LIMITS),

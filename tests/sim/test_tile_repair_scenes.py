@@ -49,7 +49,8 @@ def member_at(node):
 
 def tiles_at(node):
     member = member_at(node)
-    tiles = sorted((file for file in member.store.files.data_files() if file.is_tile), key=lambda file: file.series)
+    tiles = [file for file in member.store.files.data_files() if file.is_tile]
+    tiles.sort(key=lambda file: (file.min_time, file.series))
     return [f"data/{member.group}/{file.directory_path}" for file in tiles]
 
 

@@ -17,6 +17,7 @@ from iotdb_cluster.errors import Fault, JobFailed, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
 from iotdb_cluster.storage.timeseries.jobs.job import Job
+from iotdb_cluster.storage.timeseries.parquet.partitions import ordered_before
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import WaitingSpace
@@ -216,6 +217,10 @@ class Flusher:
         begun_ms = clock.now_ms()
         if self._compactions.take_sweep(begun_ms):
             store.jobs.begin_sweep()
+            # Only a flush counts deleted rows, and a group without new points has no other reason for one.
+            if store.space.has_new_deletions:
+                store.jobs.request_flush()
+                return
         only_splits, postponed = self._check_restrictions()
         search = self._compactions.due_search(begun_ms, self._flushes.flushed_at_ms)
         if search is None:
@@ -226,6 +231,7 @@ class Flusher:
             may_fold=search is Search.ALL_WORK,
             only_splits=only_splits,
             postponed=postponed,
+            ordered_before=ordered_before(clock.wall_ns(), store.files.place.settings.precision),
         )
         if job is None:
             self._compactions.note_nothing_found(search)

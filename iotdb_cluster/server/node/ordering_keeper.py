@@ -18,6 +18,7 @@ from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.jobs.job import Job
 from iotdb_cluster.storage.timeseries.ordering.planning import OrderingLimits, TtlLimit
+from iotdb_cluster.storage.timeseries.parquet.partitions import ordered_before
 from iotdb_cluster.storage.timeseries.store_ordering import OrderingPlan
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.types.disk_floors import DiskFloors
@@ -36,9 +37,6 @@ ROUND_MS = 300_000
 """The node looks for spans so often. Their files must have been there a round before, so that an import can end."""
 
 POLL_MS = 100
-
-LEAST_AGE_MS = 26 * 3_600_000
-"""A span waits so long after its end. A daily backup then has all its points, and need not copy the tiles."""
 
 DISK_SHARE = 1 / 20
 """A span has at most so much of the free space and the data files of the node together."""
@@ -121,7 +119,7 @@ class OrderingKeeper:
             most_bytes=DISK_SHARE * (free_bytes + file_bytes),
             room_bytes=(free_bytes - self._floors.ample_bytes) / ROOM_FACTOR if minds_room else inf,
             ttls=self._ttl_limits(member, database),
-            ended_before=state.precision.from_ns(self._context.clock.wall_ns()) - LEAST_AGE_MS * state.precision.per_ms,
+            ended_before=ordered_before(self._context.clock.wall_ns(), state.precision),
             settled_version=self._settled_versions.get(member, -inf),
         )
 
@@ -172,7 +170,7 @@ class OrderingKeeper:
     # ---- one span
 
     async def _order(self, member: DataGroupMember, plan: OrderingPlan) -> bool:
-        """True if the inputs are gone. Otherwise the span is tried again in a later round."""
+        """True if the new files have replaced the inputs. Otherwise the span is tried again in a later round."""
         store, inputs = member.store, plan.choice.files
 
         def must_stop(next_bytes: int) -> bool:
@@ -190,7 +188,7 @@ class OrderingKeeper:
             if must_stop(0):
                 await self._in_turn(store.ordering.stop)
         await self._in_turn(member.flushing.look_for_work)
-        is_done = store.files.data_file(inputs[0].directory_path) is None
+        is_done = store.ordering.has_switched
         first, last = span_of(inputs)
         event = "span_ordered" if is_done else "span_postponed"
         log.info(event, group=member.group, database=plan.choice.database, first=first, last=last, files=len(inputs))

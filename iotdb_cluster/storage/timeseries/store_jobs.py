@@ -78,6 +78,8 @@ class StoreJobs:
         self.swept_version = 0
         """The files from before the last `begin_sweep` have lower versions."""
         self._job: Job | None = None
+        self._compacted: Choice | None = None
+        """That of the running job, if it is a compaction."""
         self._is_flush_requested = False
         self._chooser = Chooser(files.place.settings, files.access.cached_index)
         self._compaction_room = inf
@@ -93,6 +95,7 @@ class StoreJobs:
 
     def end_job(self) -> None:
         self._job = None
+        self._compacted = None
 
     def check_idle(self) -> None:
         if self._job is not None:
@@ -220,9 +223,15 @@ class StoreJobs:
     # -- compaction
 
     def begin_sweep(self) -> None:
-        """Let the next folds and orderings take all late and deleted points, however few they are."""
+        """Let the next folds and orderings take the late and deleted points that are too few for other times."""
         self._chooser.begin_sweep(self._space.file_bytes)
         self.swept_version = self._files.next_version
+
+    def is_compacting(self, database: str, first: int, last: int) -> bool:
+        """True if the running job replaces files with some of these times."""
+        if self._compacted is None or self._compacted.database != database:
+            return False
+        return any(file.min_time <= last and first <= file.max_time for file in self._compacted.files)
 
     def reserve(self, files: Iterable[DataFile]) -> None:
         """Let compaction leave these files alone, in place of those that were reserved before."""
@@ -236,6 +245,7 @@ class StoreJobs:
         may_fold: bool = False,
         only_splits: bool = False,
         postponed: frozenset[str] = frozenset(),
+        ordered_before: float = -inf,
     ) -> Job | None:
         """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
 
@@ -247,7 +257,7 @@ class StoreJobs:
         """
         self.check_idle()
         self._compaction_room = most_bytes
-        usable = self._usable_databases(postponed)
+        usable = self._usable_databases(postponed, ordered_before)
         splits = self._files.place.splits
         if only_splits:
             choice = next_split(usable, splits, most_bytes)
@@ -292,12 +302,16 @@ class StoreJobs:
         unusable = self._files.place.health.unusable
         return self._space.waiting([Usable(database, unusable) for database in databases], reclaim)
 
-    def _usable_databases(self, postponed: frozenset[str] = frozenset()) -> list[Usable]:
+    def _usable_databases(self, postponed: frozenset[str] = frozenset(), ordered_before: float = -inf) -> list[Usable]:
         """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
         paused = self._files.place.health.unusable | self._reserved_paths
-        return [Usable(databases[path], paused, postponed) for path in sorted(databases) if path not in unnamed]
+        return [
+            Usable(databases[path], paused, postponed, ordered_before)
+            for path in sorted(databases)
+            if path not in unnamed
+        ]
 
     def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]
@@ -333,6 +347,7 @@ class StoreJobs:
             should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
         )
         self.begin_job(job)
+        self._compacted = choice
         return job
 
     def pause(self, choice: Choice, failure: JobFailed) -> None:

@@ -9,6 +9,7 @@ from iotdb_cluster.storage.timeseries.history.periods import deletions_of, perio
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, span_of
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.ordering.jobs import OrderingJob, OrderingTask, SwitchJob
+from iotdb_cluster.storage.timeseries.ordering.long_partitions import LongPartitions
 from iotdb_cluster.storage.timeseries.ordering.planning import DueSpan, OrderingLimits, choose_ordering, due_spans
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -63,6 +64,9 @@ class StoreOrdering:
         self._jobs = jobs
         self._ordering: _Ordering | None = None
         self._attempts = 0
+        self._long_partitions = LongPartitions(files.access, files.place.settings)
+        self.has_switched = False
+        """True if the job that began last has put its files into the catalog."""
 
     @property
     def is_running(self) -> bool:
@@ -76,7 +80,8 @@ class StoreOrdering:
         owner = self._state.databases.get(database)
         if owner is None:
             return []
-        return [due for due in due_spans(owner.files, self._with_sweep(limits)) if not _is_expiring(due, owner)]
+        spans = due_spans(owner.files, self._with_sweep(limits))
+        return [due for due in spans if not (_is_expiring(due, owner) or self._long_partitions.is_ruled_out(due))]
 
     def plan(
         self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool, postponed: Container[str] = ()
@@ -88,6 +93,12 @@ class StoreOrdering:
             checksums = self._history.checksums_of(database, present.widened)
             deletions = deletions_of(database, present.all_deletions)
 
+            def has_checksums(due: DueSpan) -> bool:
+                """A backup needs them to find the points of its own files in the tiles. Expiring periods get none."""
+                periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
+                awaited = (period for period in periods if not period.is_expiring(present.expiry_times))
+                return all(checksums.known(period) is not None for period in awaited)
+
             def is_allowed(due: DueSpan) -> bool:
                 if _is_expiring(due, present.owner) or self.is_disputed(due.files):
                     return False
@@ -96,11 +107,9 @@ class StoreOrdering:
                 # A file may cross the span. A plan that `_holds` refuses for its other times would be chosen for ever.
                 if not self._are_usable(present.files.between(*span_of(due.files))):
                     return False
-                if not due.is_of_earlier_release:
-                    return True
-                # Only by their checksums can a backup tell that the tiles have the points of its own files.
-                periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
-                return takes_earlier_releases and all(checksums.known(period) is not None for period in periods)
+                if due.is_of_earlier_release and not (takes_earlier_releases and has_checksums(due)):
+                    return False
+                return not due.needs_bands or self._long_partitions.gains_bands(due)
 
             choice = choose_ordering(present.files, self._with_sweep(limits), is_allowed, self._files.access.index_of)
             return None if choice is None else OrderingPlan(choice, present.owner, present.files)
@@ -126,6 +135,10 @@ class StoreOrdering:
         """Begin to write the new files. None if the plan is outdated. See `CompactionJob` for `should_stop`."""
         if self.is_running or not supports(self._files.place.settings.format, Feature.TILES) or not self._holds(plan):
             return None
+        # The result of that compaction would outdate the plan, and all tiles would be written in vain.
+        if self._jobs.is_compacting(plan.choice.database, *span_of(plan.choice.files)):
+            return None
+        self.has_switched = False
         self._attempts += 1
         task = OrderingTask(
             self._files.catalog, plan.owner.files, plan.choice, self._files.widened, attempt=self._attempts
@@ -193,6 +206,7 @@ class StoreOrdering:
 
         def finish() -> None:
             self._jobs.finish_compaction(task, owner)
+            self.has_switched = True
             self._end_ordering(ordering)
 
         on_proved = partial(self._jobs.remember_checksums, task.widened)

@@ -115,7 +115,7 @@ def test_odd_names_and_extreme_times_are_found_in_their_tiles(start):
         times = list(range(first, first + 4))
         bench.write(*[tablet(device, dict.fromkeys(names, (DataType.INT64, times)), times) for device in devices])
         bench.flush()
-    assert 2 == order(bench)
+    assert 3 == order(bench)
     bench.reopen()
     assert 40 * [[(time, time) for time in range(start, start + 48)]] == list(all_points(bench).values())
 

@@ -10,7 +10,7 @@ from itertools import chain, islice
 from math import inf
 
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, SWEPT_SHARE, FoldPolicy
-from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, DatabaseTimes, PartitionWork
 from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
 from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
@@ -38,6 +38,11 @@ class Usable:
     """The paths of the files that are damaged, are being ordered, or wait after a failed job."""
     postponed: frozenset[str] = frozenset()
     """The paths of the files that only a split may take; see `OptionalJobs`."""
+    ordered_before: float = -inf
+
+    @property
+    def times(self) -> DatabaseTimes:
+        return DatabaseTimes(self.database.expired, self.database.expiry_times, self.ordered_before)
 
     def allows(self, file: DataFile) -> bool:
         """True if a job may take this file alone."""
@@ -68,6 +73,7 @@ class Chooser:
         self._stopped_rewrites = 0
         self._flushes_until_rewrite = 0
         self._folds = FoldPolicy()
+        self._is_sweep_new = False
         self._cached_index = cached_index
         self._surveyed: Mapping[str, FileIndex] = {}
         """The indexes of the last survey. The cache may be too small for all that one partition needs."""
@@ -126,6 +132,10 @@ class Chooser:
     def _next_of_round(
         self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float
     ) -> Choice | Survey | None:
+        if self._is_sweep_new:
+            self._is_sweep_new = False
+            for usable in databases:
+                _reopen_wasteful(usable.database, settings.compact_at_deleted)
         states = {PartitionState.DEFERRED, PartitionState.JOINED}
         if self._folds.is_sweeping:
             states.add(PartitionState.AWAITS_SWEEP)
@@ -167,7 +177,7 @@ class Chooser:
 
     def _work_in(self, usable: Usable, partition: Partition, settings: StoreSettings) -> PartitionWork:
         return PartitionWork(
-            usable.database.files, partition, usable.least_version_in(partition), settings, self._index_of
+            usable.database.files, partition, usable.least_version_in(partition), settings, self._index_of, usable.times
         )
 
     def _index_of(self, file: DataFile) -> FileIndex:
@@ -178,6 +188,7 @@ class Chooser:
 
     def begin_sweep(self, store_bytes: int) -> None:
         self._folds.begin_sweep(max(self._least_sweep_bytes, SWEPT_SHARE * store_bytes))
+        self._is_sweep_new = True
         self._round = {}
 
     def note_flush(self, version: int, store_bytes: int) -> None:
@@ -220,6 +231,18 @@ def _partitions_in(
         database = usable.database
         for partition in database.files.partitions_in(states, before.get(database.path, inf)):
             yield usable, partition
+
+
+def _reopen_wasteful(database: Database, least_share: float) -> None:
+    """Let a sweep look at the tidy partitions with many deleted rows. The TTL that was to drop them may be gone."""
+    wasteful = [
+        partition
+        for page in database.files.pages
+        if page.greatest_deleted_share >= least_share
+        for partition in page.partitions
+        if partition.state is PartitionState.TIDY and any(file.deleted_share >= least_share for file in partition.files)
+    ]
+    database.files = database.files.with_states(dict.fromkeys(wasteful, PartitionState.AWAITS_SWEEP))
 
 
 def _batch(partitions: Iterable[tuple[Usable, Partition]]) -> Iterator[tuple[Usable, Partition]]:

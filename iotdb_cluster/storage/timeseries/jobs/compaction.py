@@ -33,7 +33,7 @@ from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_file
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, hiding_in, surveyed
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import series_path
@@ -259,8 +259,8 @@ def save_compaction(
     # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
     for file, index in written:
         access.keep_index(file, index)
-    deletions = [deletion for deletion in root.deletions if concerns(deletion, database)]
-    task.written = [surveyed(file, index, deletions, root.next_deletion - 1) for file, index in written]
+    known = DatabaseDeletions.of(root, database)
+    task.written = [surveyed(file, index, known) for file, index in written]
     files = task.files.replaced(task.choice.files, task.written)
     on_proved(database, checksums, files)
     catalog = replace(task.base.with_files(database, files), root=root)

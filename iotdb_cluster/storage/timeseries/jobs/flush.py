@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.epochs import Epoch, after_flush
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.proof import OnProved, prove_flush
 from iotdb_cluster.storage.timeseries.jobs.visible_files import VisibleFiles
-from iotdb_cluster.storage.timeseries.memory.deletions import concerns, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, PageFile, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
@@ -31,7 +31,13 @@ from iotdb_cluster.storage.timeseries.parquet.partitions import Load, possible_t
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, is_deleted_whole, surveyed, uncounted
+from iotdb_cluster.storage.timeseries.read.deleted_rows import (
+    DatabaseDeletions,
+    hiding_in,
+    is_deleted_whole,
+    surveyed,
+    uncounted,
+)
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
     SchemaMark,
@@ -146,14 +152,13 @@ class FlushJob(Job):
     def _after_deletions(self, database: DatabaseToFlush) -> FileSet:
         if not database.deleted_spans:
             return database.files
-        deletions = [each for each in self._task.base.deletions if concerns(each, database.path)]
-        clean = self._task.base.next_deletion - 1
+        known = DatabaseDeletions.of(self._task.base, database.path)
         near = {file.name: file for span in database.deleted_spans for file in database.files.between(*span)}
         old: list[DataFile] = []
         new: list[DataFile] = []
         counted = 0
         for file in near.values():
-            late = hiding_in(file, deletions)
+            late = hiding_in(file, known.deletions)
             if not late:
                 continue
             old.append(file)
@@ -161,7 +166,7 @@ class FlushJob(Job):
                 continue
             index = self._access.cached_index(file) if counted < _COUNTED_FILES_MAX else None
             counted += index is not None
-            new.append(uncounted(file) if index is None else surveyed(file, index, late, clean))
+            new.append(uncounted(file) if index is None else surveyed(file, index, known))
         return database.files.replaced(old, new)
 
     def _write(self, database: DatabaseToFlush, older: FileSet) -> Iterator[Indexed]:

@@ -7,6 +7,7 @@ years. So a fold must either change a fair share of what it writes, or be rare:
 - Otherwise a file is folded at most once between two *sweeps*, and only if many readers gain from it.
 - A sweep comes about once a week, and folds the rest. A deleted series leaves a few deleted points in all history, so
   one sweep rewrites only a share of a store for such points.
+- A file of which a quarter is gone has no such limit. If a TTL keeps removing more of it, it waits for the sweep.
 """
 
 from collections import Counter
@@ -92,6 +93,11 @@ class FoldPolicy:
             return False
         takes_any = self.is_sweeping and self._sweep_bytes > 0
         return file.facts.deleted.final > (0 if takes_any else _DELETED_SHARE * file.rows)
+
+    def allows_freeing(self, file: DataFile, expiry_times: Iterable[int]) -> bool:
+        """True if a file of which much is gone may be written again now."""
+        is_expiring = any(file.min_time <= time < file.max_time for time in expiry_times)
+        return file.directory_path not in self._folded and (self.is_sweeping or not is_expiring)
 
 
 def span_of(files: Sequence[DataFile]) -> Span:

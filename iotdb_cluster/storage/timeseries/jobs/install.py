@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
@@ -14,7 +14,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, D
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_footer
 from iotdb_cluster.storage.timeseries.parquet.usable import check_footer
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed, uncounted
+from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, hiding_in, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import load_schema, whole_schema, write_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 
@@ -102,21 +102,21 @@ class InstallJob(Job):
 
     def _file_set(self, database: DatabaseContent, received: Manifest, own: Mapping[str, DataFile]) -> FileSet:
         """Kept files stay in their partitions. Otherwise compaction would look at the whole history again."""
-        deletions = [deletion for deletion in received.deletions if concerns(deletion, database.path)]
+        known = DatabaseDeletions.of(received, database.path)
         kept: list[DataFile] = []
         fetched: list[DataFile] = []
         for file in database.files:
             if file.directory_path in self._task.staged:
-                fetched.append(self._moved_in(file, deletions, received.next_deletion - 1))
+                fetched.append(self._moved_in(file, known))
             else:
-                kept.append(_with_facts_of(own[file.directory_path], file, deletions))
+                kept.append(_with_facts_of(own[file.directory_path], file, known.deletions))
         if not kept:
             return FileSet.of(fetched, self._place.settings)
         before = self._task.base.file_sets[database.path]
         to_survey = [file for file in kept if not file.is_surveyed]
         return before.replaced(before, kept, None).replaced(to_survey, [*to_survey, *fetched])
 
-    def _moved_in(self, file: DataFile, deletions: Sequence[Deletion], clean: int) -> DataFile:
+    def _moved_in(self, file: DataFile, known: DatabaseDeletions) -> DataFile:
         disk, directory = self._place.disk, self._place.directory
         # The sender's name may belong to another file here.
         here = replace(file, name=file_name(self._next_file), facts=None)
@@ -127,7 +127,7 @@ class InstallJob(Job):
         except Corruption as error:
             raise MalformedInput(f"a file of the snapshot is not a data file: {error}") from error
         self._latest.append((here, index))
-        return surveyed(here, index, deletions, clean)
+        return surveyed(here, index, known)
 
 
 def _with_facts_of(own: DataFile, file: DataFile, deletions: Sequence[Deletion]) -> DataFile:

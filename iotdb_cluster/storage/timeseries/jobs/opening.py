@@ -14,7 +14,6 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
 from iotdb_cluster.storage.timeseries.jobs.move_staging import recorded_moves
-from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.aside import move_aside
 from iotdb_cluster.storage.timeseries.parquet.catalog import PAGE_PREFIX, Catalog
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
@@ -23,7 +22,7 @@ from iotdb_cluster.storage.timeseries.parquet.usable import (
     check_content,
     check_footer,
 )
-from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, surveyed
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX
 from iotdb_cluster.types.identity import BEFORE_FIRST, LogIndex
 from iotdb_cluster.types.paths import ROOT
@@ -57,8 +56,7 @@ def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Cat
             continue
         access.keep_index(file, index)
         if not file.is_surveyed:
-            deletions = [deletion for deletion in root.deletions if concerns(deletion, file.database)]
-            complete = surveyed(file, index, deletions, root.next_deletion - 1)
+            complete = surveyed(file, index, DatabaseDeletions.of(root, file.database))
             incomplete.setdefault(file.database, []).append((file, complete))
     for database, pairs in incomplete.items():
         old, new = zip(*pairs, strict=True)

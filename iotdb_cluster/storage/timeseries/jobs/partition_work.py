@@ -12,11 +12,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby, islice, takewhile
+from math import ceil, inf
+from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy, IndexOf, span_of
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, load_of
+from iotdb_cluster.storage.timeseries.parquet.partitions import ORDERING_DAYS_MAX, Partition, load_of
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
@@ -31,10 +33,30 @@ _REGION_SHARE = 1 / 16
 _COUNTED_BORDERS = 2
 """More borders change no choice, and a file may cross those of all history."""
 _EXPIRED_WEIGHT = 1 / 3
-"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
+"""Rows count less for an urgent rewrite if a TTL has removed them, or a deletion of a database's oldest points.
 
-The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
+The next such deletion will remove more of the same file. A fold frees their room, unless all of it expires soon.
 """
+_DROPPED_SOON_DAYS = 32
+"""A file that a TTL will drop within this time is not worth a fold for its room."""
+_IMPORT_ROWS_SHARE = 1 / 4
+"""Flushes that are about to be ordered are in order with so much of `many_device_rows`.
+
+A merge would serve their readers for minutes. With fewer rows, it saves ordering from decoding them many times.
+"""
+
+
+class DatabaseTimes(NamedTuple):
+    """The times of a database that tell which files other work will soon drop or replace."""
+
+    expired: float = -inf
+    """All devices have expired up to this time."""
+    expiry_times: frozenset[int] = frozenset()
+    ordered_before: float = -inf
+    """Earlier times are old enough to be ordered."""
+
+
+_NO_TIMES = DatabaseTimes()
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,19 +123,35 @@ class PartitionWork:
     """
 
     def __init__(
-        self, files: FileSet, partition: Partition, least_version: float, settings: StoreSettings, index_of: IndexOf
+        self,
+        files: FileSet,
+        partition: Partition,
+        least_version: float,
+        settings: StoreSettings,
+        index_of: IndexOf,
+        times: DatabaseTimes = _NO_TIMES,
     ) -> None:
         """Files before `least_version` are left alone. `settings` have the present limits of a merge."""
         self.partition = partition
         self.database = partition.files[0].database
         self._all_files = files
         self._settings = settings
+        self._times = times
         self._index_of = index_of
         overlapping = files.between(*partition.span)
         self.files = [file for file in overlapping if file.version >= least_version]
         """The files with times of the partition, oldest first. Some may begin in an earlier one."""
         self.is_whole = len(self.files) == len(overlapping)
         self.is_filling = overlapping[-1].version == files.newest_version
+        if self._awaits_ordering(overlapping):
+            self._settings = replace(settings, many_device_rows=ceil(_IMPORT_ROWS_SHARE * settings.many_device_rows))
+
+    def _awaits_ordering(self, files: Sequence[DataFile]) -> bool:
+        """True for the files of an import that will probably become tiles once it has ended."""
+        first, last = span_of(files)
+        is_short = last - first < ORDERING_DAYS_MAX * self._settings.precision.per_day
+        is_due = self._times.expired < first and last < self._times.ordered_before
+        return is_short and is_due and supports(self._settings.format, Feature.TILES)
 
     @cached_property
     def _families(self) -> list[list[_Flush]]:
@@ -182,8 +220,14 @@ class PartitionWork:
         for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
             if flush.borders > (0 if is_due else self._tolerated_borders(flush)) or self._has_earlier_format(flush):
                 yield self._choice([flush])
-            elif any(map(policy.wants_rewrite, flush.files)):
+            elif any(policy.wants_rewrite(file) or self._is_due_for_room(file, policy) for file in flush.files):
                 yield replace(self._choice([flush]), is_fold=True)
+
+    def _is_due_for_room(self, file: DataFile, policy: FoldPolicy) -> bool:
+        settings, times = self._settings, self._times
+        stays_long = file.max_time > times.expired + _DROPPED_SOON_DAYS * settings.precision.per_day
+        is_wasteful = stays_long and file.deleted_share >= settings.compact_at_deleted
+        return is_wasteful and policy.allows_freeing(file, times.expiry_times)
 
     def _tolerated_borders(self, flush: _Flush) -> int:
         """A file across a border joins two partitions into one range of a copy, so it is split.

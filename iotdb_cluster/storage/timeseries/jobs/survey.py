@@ -10,12 +10,11 @@ from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory
-from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import DatabaseDeletions, surveyed
 
 SURVEY_FILES = 64
 """One survey finds the facts of so many files. A flush may have to wait for it."""
@@ -66,8 +65,8 @@ class SurveyJob(Job):
         old = [file for file in task.survey.files if not file.is_surveyed and file.directory_path in task.indexes]
         if not old:
             return
-        deletions = [deletion for deletion in root.deletions if concerns(deletion, task.survey.database)]
-        new = [surveyed(file, task.indexes[file.directory_path], deletions, root.next_deletion - 1) for file in old]
+        known = DatabaseDeletions.of(root, task.survey.database)
+        new = [surveyed(file, task.indexes[file.directory_path], known) for file in old]
         task.files = task.files.replaced(old, new, None)
         if task.may_save:
             catalog = task.base.with_files(task.survey.database, task.files)

@@ -9,22 +9,29 @@ from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.jobs.folds import IndexOf, span_of
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.ordering.rebuild import may_share_points
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import OLDEST_FIRST, DataFile
-from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState, all_time, halves, load_of
+from iotdb_cluster.storage.timeseries.parquet.partitions import (
+    ORDERING_DAYS_MAX,
+    PartitionState,
+    all_time,
+    halves,
+    load_of,
+)
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.spans import Span
-
-_ORDERING_DAYS_MAX = 32
-"""A span of several partitions is not longer, so that a slow plant does not wait for years."""
 
 _LEAST_PARTITION_SHARE = 1 / 4
 """A span with less of a full partition costs its readers little. Stray timestamps make such spans."""
 
 _LATE_SHARE = 1 / 4
 """Files that came after the tiles of their partition wait for a sweep, unless they have so much of its size."""
+
+_SWEPT_LATE_SHARE = 1 / 64
+"""Even a sweep leaves late files alone if they have less of the cells of the tiles that they may share points with."""
 
 _SMALL_TILE_SHARE = 1 / 4
 """A tile with less of `tile_cells` may be merged with later files, although it shares no point with them."""
@@ -65,6 +72,8 @@ class DueSpan(NamedTuple):
 
     span: Span
     files: Sequence[DataFile]
+    needs_bands: bool = False
+    """True for one long partition. It is sorted by device already, and a tile would keep it from being halved."""
 
     @property
     def unordered(self) -> list[DataFile]:
@@ -181,7 +190,8 @@ class _SpanSearch:
         if not members:
             return
         is_single = members[0].first == first and last <= members[0].last
-        if is_single or last - first < _ORDERING_DAYS_MAX * self._settings.precision.per_day:
+        is_short = last - first < ORDERING_DAYS_MAX * self._settings.precision.per_day
+        if is_single or is_short:
             own = [file for partition in members for file in partition.files]
             tiles = sum(file.is_tile for file in own)
             if tiles == len(own):
@@ -190,7 +200,7 @@ class _SpanSearch:
                 yield DueSpan(span, self._files.between(first, last))
             if not tiles and self._fits(own):
                 if self._is_ready(span, own, len(members)):
-                    yield DueSpan(span, self._files.between(first, last))
+                    yield DueSpan(span, self._files.between(first, last), needs_bands=not is_short)
                 return
         if not is_single:
             for half in reversed(halves(span)):
@@ -213,13 +223,14 @@ class _SpanSearch:
             partition_count >= settings.least_ordering_partitions or last - first + 1 >= settings.precision.per_day
         )
         is_large = _cells_of(files) >= _LEAST_PARTITION_SHARE * settings.partition_cells
-        has_ended = last < min(self._limits.ended_before, self._files.max_time)
+        has_ended = last < self._limits.ended_before
         return is_long and is_large and has_ended and self._have_settled(files)
 
     def _has_late_work(self, files: Sequence[DataFile]) -> bool:
         late = [file for file in files if not file.is_tile]
         if any(file.version < self._limits.swept_version for file in late):
-            return True
+            touched = [tile for tile in files if tile.is_tile and any(may_share_points(tile, file) for file in late)]
+            return _cells_of(late) >= _SWEPT_LATE_SHARE * _cells_of(touched)
         return _size_of(late) >= _LATE_SHARE * _size_of(files) and self._have_settled(late)
 
     def _have_settled(self, files: Sequence[DataFile]) -> bool:

@@ -13,11 +13,17 @@ from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.spans import Span
 
 KINDS_MAX = 32
 """A partition that release 0.8 has joined, with files for each kind, may hold so many times `partition_cells`."""
+
+ORDERING_DAYS_MAX = 32
+"""An ordered partition is not longer, so that a slow plant does not wait for years. Only bands justify a longer one."""
+
+ORDERING_AGE_MS = 26 * 3_600_000
+"""A span waits so long after its end. A daily backup then has all its points, and need not copy the tiles."""
 
 
 class PartitionState(IntEnum):
@@ -68,6 +74,11 @@ def load_of(file: DataFile) -> Load:
     if file.facts is None:
         return Load(file.min_time, file.max_time, file.rows, is_tile=file.is_tile)
     return Load(file.min_time, file.max_time, file.facts.cells, file.facts.kind, file.is_tile)
+
+
+def ordered_before(wall_ns: int, precision: Precision) -> int:
+    """Return the time before which a span must have ended to be ordered now."""
+    return precision.from_ns(wall_ns) - ORDERING_AGE_MS * precision.per_ms
 
 
 def shortest_length(settings: StoreSettings) -> int:

@@ -2,18 +2,36 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, spans_left
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS, DeletedRows, facts_of
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.precision import LEAST_TIME
+
+
+class DatabaseDeletions(NamedTuple):
+    """The deletions of a catalog that concern one database."""
+
+    deletions: Sequence[Deletion] = ()
+    last_number: int = 0
+    expiry_times: frozenset[int] = frozenset()
+
+    @classmethod
+    def of(cls, root: Manifest, path: str) -> "DatabaseDeletions":
+        deletions = [deletion for deletion in root.deletions if concerns(deletion, path)]
+        times = (each.device_expiry.all_times(each.expired) for each in root.databases if each.path == path)
+        return cls(deletions, root.next_deletion - 1, next(times, frozenset()))
+
+
+_NO_DELETIONS = DatabaseDeletions()
 
 
 def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
@@ -32,28 +50,38 @@ def uncounted(file: DataFile) -> DataFile:
     return file if file.facts is None else replace(file, facts=replace(file.facts, deleted=None))
 
 
-def surveyed(file: DataFile, index: FileIndex, deletions: Sequence[Deletion] = (), clean: int = 0) -> DataFile:
-    """A file with all its facts. `deletions` are all that concern its database, and `clean` is the last number.
+def surveyed(file: DataFile, index: FileIndex, known: DatabaseDeletions = _NO_DELETIONS) -> DataFile:
+    """A file with all its facts.
 
-    If they turn out to remove nothing, the file has applied them, and gets the new `clean`.
+    If the deletions turn out to remove nothing, the file has applied them, and gets their last number as its `clean`.
     """
     facts = file.facts or facts_of(index, file.size)
     file = replace(file, facts=replace(facts, deleted=NO_DELETED_ROWS))
-    late = hiding_in(file, deletions)
+    late = hiding_in(file, known.deletions)
     if not late:
         return file
     counts = [(each, _deleted_rows(index, each)) for each in late]
     if not any(rows for _, rows in counts):
-        return file.with_clean(clean)
-    deleted = DeletedRows(
+        return file.with_clean(known.last_number)
+    return replace(file, facts=replace(facts, deleted=_summed(counts, file, known.expiry_times)))
+
+
+def _summed(counts: Sequence[tuple[Deletion, float]], file: DataFile, expiry_times: frozenset[int]) -> DeletedRows:
+    """Add up the rows that each deletion removes from a file."""
+    expiries = {each for each, _ in counts if each.is_expiry(expiry_times)}
+    partial = {each for each, rows in counts if rows and each.since == LEAST_TIME and each.until < file.max_time}
+    # While one TTL is on its way through a file, those that have passed it wait. Else each would cause a rewrite.
+    waiting = partial | expiries if partial & expiries else partial
+    advancing = {each for each in partial if each in expiries or _has_all_devices(each, file)}
+    return DeletedRows(
         rows=sum([rows for _, rows in counts]),
-        expired=sum([rows for each, rows in counts if each.since == LEAST_TIME and _has_all_devices(each, file)]),
-        final=sum([rows for each, rows in counts if each.since != LEAST_TIME or each.until >= file.max_time]),
+        expired=sum([rows for each, rows in counts if each in advancing]),
+        final=sum([rows for each, rows in counts if each not in waiting]),
         greatest=max([rows for _, rows in counts]),
-        deletions=len(late),
+        # A rewrite ends no expiry, because the next one brings its deletion back.
+        deletions=len(counts) - len(expiries),
         released=sum([rows for each, rows in counts if _is_release(each, file)]),
     )
-    return replace(file, facts=replace(facts, deleted=deleted))
 
 
 def _is_release(deletion: Deletion, file: DataFile) -> bool:

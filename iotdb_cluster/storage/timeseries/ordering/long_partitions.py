@@ -1,0 +1,48 @@
+"""Tells whether a single long partition would gain bands. Nothing else makes it worth ordering."""
+
+from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
+from iotdb_cluster.storage.timeseries.ordering.layout import tile_shapes
+from iotdb_cluster.storage.timeseries.ordering.loads import device_loads
+from iotdb_cluster.storage.timeseries.ordering.planning import DueSpan
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.spans import Span
+
+
+class LongPartitions:
+    """Remembers the partitions without bands, so that the next rounds need not read their files again."""
+
+    def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
+        self._access = access
+        self._settings = settings
+        self._without_bands: dict[tuple[str, Span], set[bytes]] = {}
+        """By database and span, the digests of the files for which that was found."""
+
+    def is_ruled_out(self, due: DueSpan) -> bool:
+        """True if `gains_bands` has said no for these files. This reads nothing."""
+        return due.needs_bands and self._without_bands.get(_place_of(due)) == _digests_of(due)
+
+    def gains_bands(self, due: DueSpan) -> bool:
+        """True if a device of some pinned files would be cut into bands. Raise `FileDamaged`."""
+        if self.is_ruled_out(due):
+            return False
+        files = [(file, self._access.index_of(file)) for file in due.files]
+        loads = list(device_loads(files, self._count_points, self._settings).values())
+        signature = tuple(sorted({key for _, index in files for key in index.keys}))
+        span_points = sum([load.points for load in loads])
+        if any(shape.is_band for shape in tile_shapes(signature, loads, span_points, self._settings)):
+            return True
+        self._without_bands[_place_of(due)] = _digests_of(due)
+        return False
+
+    def _count_points(self, source: Indexed, row_group: int) -> int:
+        return row_group_reader(self._access.opened, source, None)(row_group).points
+
+
+def _place_of(due: DueSpan) -> tuple[str, Span]:
+    return due.files[0].database, due.span
+
+
+def _digests_of(due: DueSpan) -> set[bytes]:
+    return {file.digest for file in due.files}
