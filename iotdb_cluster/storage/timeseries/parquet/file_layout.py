@@ -4,14 +4,16 @@ A *kind* of device is the set of columns in which it has values. A file has a ce
 empty one costs nearly as much time as a value. So kinds that would leave a common file mostly empty get their own.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate, groupby
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, MergedOrder, NumberArrays, joined
-from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, COLUMNS_MAX, SparseColumns
+from iotdb_cluster.storage.columns.sparse import CELLS_PER_POINT, COLUMNS_MAX, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill, Signature
 from iotdb_cluster.types.buckets import BucketSplit, bucket_of
 
@@ -21,6 +23,10 @@ MOSTLY_EMPTY = 0.5
 """Kinds are divided only if less than this share of the cells of a common file would be used."""
 _SIMILAR = 0.75
 """Kinds stay together if at least this share of their cells is used, such as devices with an optional sensor."""
+_VISITED_KINDS_MAX = 32
+_JOINED_POINTS = 1 << 19
+"""The blocks of a device with more sets of columns become sparse rows, with about so many points at a time."""
+
 _OWN_FILES_MAX = 128
 """A kind needs this fraction of all cells for a file of its own. Each file costs memory, and time in each query."""
 
@@ -162,7 +168,7 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
     """The same points in few parts, if many parts have few different sets of columns.
 
     A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
-    Sparse parts count as one kind.
+    Sparse parts count as one kind. A device that gets one series after the other has too many kinds, and turns sparse.
     """
     kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
     sparse: list[DeviceRows] = []
@@ -178,6 +184,11 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
             sparse.append(part)
         else:
             kinds.setdefault(frozenset(columns), []).append(part)
+    if len(kinds) > _VISITED_KINDS_MAX:
+        scattered, others = _parts_with(_devices_of_many(kinds.values()), parts)
+        keys = set[ColumnKey]().union(*[part.columns for part in scattered])
+        if is_sparse(sum([part.points for part in scattered]), sum(map(len, scattered)), len(keys)):
+            return [*_as_sparse(scattered, keys), *joined_by_kind(others)]
     if (len(kinds) < 2 and not sparse) or len(kinds) + bool(sparse) > len(parts) // 2:
         return parts
     found = [joined(own) for own in kinds.values()]
@@ -188,6 +199,39 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
         return found
     # If two kinds have a row of the same device and time, only the original order says which one counts.
     return found if len(MergedOrder(found)) == sum(map(len, found)) else parts
+
+
+def _devices_of_many(kinds: Iterable[Sequence[DeviceRows]]) -> set[str]:
+    counts = Counter(device for parts in kinds for device in _devices_in(parts))
+    return {device for device, count in counts.items() if count > _VISITED_KINDS_MAX}
+
+
+def _devices_in(parts: Sequence[DeviceRows]) -> set[str]:
+    return set[str]().union(*[part.devices for part in parts])
+
+
+def _parts_with(devices: set[str], parts: Sequence[DeviceRows]) -> tuple[Sequence[DeviceRows], Sequence[DeviceRows]]:
+    """Return the parts with some devices, and the others. If both share a device, all stay together in their order."""
+    own = [part for part in parts if not devices.isdisjoint(part.devices)]
+    others = [part for part in parts if devices.isdisjoint(part.devices)]
+    return (own, others) if _devices_in(own).isdisjoint(_devices_in(others)) else (parts, ())
+
+
+def _as_sparse(parts: Sequence[DeviceRows], keys: Iterable[ColumnKey]) -> Iterator[DeviceRows]:
+    """Join neighbouring parts, so that later values still replace earlier ones.
+
+    All results share one list of names. Otherwise each piece of the flush would sort thousands of them.
+    """
+    names = sorted({name for name, _ in keys})
+    places = {name: place for place, name in enumerate(names)}
+    numbers = [points // _JOINED_POINTS for points in accumulate([part.points for part in parts])]
+    for _, neighbours in groupby(range(len(parts)), numbers.__getitem__):
+        rows = MergedOrder([parts[at] for at in neighbours]).sparse_rows()
+        cells = {
+            data_type: replace(own, names=names, columns=own.columns_in(places))
+            for data_type, own in cells_of(rows.columns, len(rows))
+        }
+        yield replace(rows, columns=SparseColumns(len(rows), cells))
 
 
 def _shares_of_block(part: DeviceRows) -> Iterator[Share]:
