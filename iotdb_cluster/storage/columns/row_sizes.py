@@ -15,6 +15,10 @@ _OBJECT_BYTES = 40
 """A `bytes` object without its content."""
 
 
+def has_texts(rows: DeviceRows) -> bool:
+    return next(_texts_of(rows), None) is not None
+
+
 def text_sizes(rows: DeviceRows) -> NDArray[np.int64]:
     """Return the total length of the strings in each row."""
     sizes = np.zeros(len(rows), np.int64)

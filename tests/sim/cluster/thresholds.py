@@ -11,12 +11,14 @@ from iotdb_cluster.server.query.functions import windows
 from iotdb_cluster.server.query.plan import class_binder, planner
 from iotdb_cluster.server.query.scan import devices, row_scan, series_runs, store_pages
 from iotdb_cluster.storage.columns import runs
+from iotdb_cluster.storage.timeseries.parquet import reader
 from iotdb_cluster.storage.timeseries.read import chunks
 
 THRESHOLDS = (
     (source_choice, "MANY_SERIES"),
     (class_binder, "MANY_MATCHES"),
     (store_pages, "MANY_DEVICES"),
+    (reader, "LONG_TEXT_BYTES"),
     (chunks, "FEW_RANGES"),
     (planner, "MANY_SERIES"),
     (series_runs, "FEW_SERIES"),

@@ -28,6 +28,9 @@ def draw_value(random: Random, data_type, *, is_odd):
             return number / 4
         case "DOUBLE":
             return number / 100
+        case "TEXT" if is_odd and number % 3 == 0:
+            # One of these is more than a row group, and than all that a job may hold, under the smallest limits.
+            return f"v{number}" * 400
         case "TEXT":
             return f"v{number}"
     return number

@@ -3,17 +3,20 @@
 import tracemalloc
 from dataclasses import replace
 from itertools import chain, product, starmap
+from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.storage.timeseries.parquet import reader, writer
+from iotdb_cluster.storage.columns.blocks import MergedOrder
+from iotdb_cluster.storage.timeseries.jobs import visible_files
+from iotdb_cluster.storage.timeseries.parquet import file_layout, reader, writer
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.aged import settle
 from tests.storage.timeseries.conftest import Bench, run
 from tests.storage.timeseries.ordered import begin_ordering, tiles_of
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
-from tests.storage.timeseries.timeseries_model import block, read_all
+from tests.storage.timeseries.timeseries_model import block, read_all, tablet
 
 FLUSHES = 16
 ROWS = 8
@@ -120,3 +123,51 @@ def test_long_strings_are_the_same_in_batches(shape, monkeypatch):
     assert all(index.text_bytes(0) > reader.LONG_TEXT_BYTES for index in bench.indexes)
     assert {shape is sparse_tags} == {index.is_sparse for index in bench.indexes}
     check_a_series(bench, shape)
+
+
+def test_long_strings_count_as_cells_so_a_merge_takes_fewer_flushes():
+    bench = with_long_row_groups(one_device, compacted_max_cells=ALL_BYTES // 32 // 3, compact_at_tiers=2)
+    assert bench.compact()
+    assert ROWS < max(file.rows for file in bench.store.files.data_files()) <= FLUSHES * ROWS / 3
+    check_a_series(bench, one_device)
+
+
+def test_a_proof_of_many_overlapping_files_compares_a_share_of_their_rows_at_a_time(bench_over):
+    bench = bench_over(piece_cells=100, compact_at_tiers=FLUSHES)
+    bench.device("root.sg.press", n=DataType.INT64)
+    for flush in range(FLUSHES):
+        bench.write(tablet("root.sg.press", {"n": (DataType.INT64, [flush] * 100)}, range(100)))
+        bench.flush()
+    with patch.object(visible_files, "checksum_of_blocks", wraps=visible_files.checksum_of_blocks) as compare:
+        assert bench.compact()
+    counts = [sum(len(rows) for rows, _ in call.args[0]) for call in compare.call_args_list]
+    assert FLUSHES * 100 == sum(counts) > 3 * max(counts)
+
+
+def test_the_memory_table_does_not_keep_an_entry_beside_its_strings(bench):
+    bench.device("root.sg.press", state=DataType.TEXT)
+    tracemalloc.start()
+    try:
+        for flush in range(FLUSHES):
+            bench.write(block("root.sg", [one_device(flush, row) for row in range(ROWS)]))
+        assert tracemalloc.get_traced_memory()[0] < 1.2 * bench.store.memory_bytes
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize("shares_a_block", [False, True])
+def test_series_that_come_one_by_one_are_flushed_from_few_blocks(bench, monkeypatch, shares_a_block):
+    monkeypatch.setattr(file_layout, "_JOINED_POINTS", 50)
+    tags = {f"tag{number}": DataType.INT64 for number in range(40)}
+    bench.device("root.sg.plc", **tags)
+    bench.device("root.sg.pump", tag0=DataType.INT64)
+    bench.write(tablet("root.sg.pump", {"tag0": (DataType.INT64, [1, 1])}, [0, 1]))
+    for value, tag in product((1, 2), tags):
+        bench.write(tablet("root.sg.plc", {tag: (DataType.INT64, [value] * 2)}, [0, value]))
+    devices = ["root.sg.plc" if shares_a_block else "root.sg.pump", "root.sg.pump"]
+    bench.write(block("root.sg", [(device, 0, {("tag0", DataType.INT64): 3}) for device in devices]))
+    with patch("iotdb_cluster.storage.timeseries.jobs.flush.MergedOrder", wraps=MergedOrder) as order:
+        bench.flush()
+    assert sum(len(call.args[0]) for call in order.call_args_list) <= 6
+    assert [(0, 2), (1, 1), (2, 2)] == read_all(bench.store, "root.sg.plc.tag7")
+    assert [(0, 3), (1, 1)] == read_all(bench.store, "root.sg.pump.tag0")

@@ -8,11 +8,14 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import accumulate
+from math import ceil
+from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
-from iotdb_cluster.storage.columns.checksums import with_hashed_texts
+from iotdb_cluster.storage.columns.checksums import device_hashes, row_hashes, with_hashed_texts
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
@@ -20,6 +23,7 @@ from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.memory.visible_points import checksum_of_blocks
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.types.helpers.connected_sets import connected_sets
 from iotdb_cluster.types.periods import Checksum
@@ -28,8 +32,24 @@ from iotdb_cluster.types.spans import overlapping_sets
 _FOOTERS_BYTES = 16 << 20
 """The memory of the files that stay open."""
 
+_ROW_BYTES = 64
+"""The memory for comparing a row with those of other files, without its values."""
+
 _Key = tuple[str, int]
 """Device and time, by which the rows of a file are sorted."""
+
+
+class _Share(NamedTuple):
+    """The rows whose device and time have a hash with this remainder."""
+
+    remainder: int
+    divisor: int
+
+    def of(self, rows: DeviceRows) -> DeviceRows:
+        if self.divisor == 1:
+            return rows
+        hashes = row_hashes(device_hashes(rows.devices).repeat(rows.counts), rows.times)
+        return rows.where(hashes % np.uint64(self.divisor) == self.remainder)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +84,8 @@ class VisibleFiles:
         total = Checksum()
         for related in related_sets(files):
             for names in self._bands(related, selection.names):
-                total += self._checksum_of_band(related, replace(selection, names=names))
+                for share in self._shares(related, names):
+                    total += self._checksum_of_band(related, replace(selection, names=names), share)
         return total
 
     def _bands(self, files: Sequence[Indexed], selected: frozenset[str]) -> Iterator[frozenset[str]]:
@@ -77,10 +98,16 @@ class VisibleFiles:
         for low in range(0, len(names), width):
             yield frozenset(names[low : low + width])
 
-    def _checksum_of_band(self, files: Sequence[Indexed], selection: Selection) -> Checksum:
+    def _shares(self, files: Sequence[Indexed], names: frozenset[str]) -> list[_Share]:
+        """If very many row groups overlap, the files are read several times, and only some rows are kept each time."""
+        limit_bytes = 2 * self.place.settings.held_bytes
+        count = 1 if len(files) == 1 else min(len(files), ceil(_overlapping_bytes(files, names) / limit_bytes))
+        return [_Share(remainder, count) for remainder in range(count)]
+
+    def _checksum_of_band(self, files: Sequence[Indexed], selection: Selection, share: _Share) -> Checksum:
         """Take the rows of all files up to the next end of a row group. So rows with one key come in the same step."""
         opened = OpenedFiles(self.place.disk, self.place.directory, _FOOTERS_BYTES, self.place.health)
-        cursors = [_Cursor(opened, source, selection) for source in files]
+        cursors = [_Cursor(opened, source, selection, share) for source in files]
         total = Checksum()
         while cursors := [cursor for cursor in cursors if not cursor.has_ended]:
             self.check_stop()
@@ -99,17 +126,31 @@ def related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
                 yield [files[at] for at in sorted(related)]
 
 
+def _overlapping_bytes(files: Sequence[Indexed], names: frozenset[str]) -> int:
+    """Estimate the most memory for these measurements in the row groups whose ranges include one key. It is above 0."""
+    changes: list[tuple[_Key, bool, int]] = []
+    for file, index in files:
+        # The index of a sparse file does not count its points. Each takes about a value of memory for a byte on disk.
+        values = ceil(file.size / file.rows) if index.is_sparse else len(names.intersection(index.columns))
+        for row_group, rows in enumerate(index.row_groups):
+            size = rows * (_ROW_BYTES + VALUE_BYTES * min(values, len(names)))
+            changes.append((index.first_key_of(row_group), False, size))
+            changes.append((index.last_key_of(row_group), True, -size))
+    return max(accumulate(change for _, _, change in sorted(changes)))
+
+
 class _Cursor:
     """The selected rows of a file that were not taken yet. A row group is read when its first row is due.
 
     Strings are hashed at once, so that their length adds nothing to what the cursors of all files hold.
     """
 
-    def __init__(self, opened: OpenedFiles, source: Indexed, selection: Selection) -> None:
+    def __init__(self, opened: OpenedFiles, source: Indexed, selection: Selection, share: _Share) -> None:
         file, index = source
         self.clean = file.clean
         self._index = index
         self._selection = selection
+        self._share = share
         row_groups = [
             at for at in range(len(index.row_groups)) if not selection.devices.isdisjoint(index.rows_in(at)[0])
         ]
@@ -132,7 +173,7 @@ class _Cursor:
         """The rows up to a key, which is not after `last_key`."""
         if bound < self._index.first_key_of(self._row_groups[0]):
             return []
-        rows = with_hashed_texts(self._selected(self._read(self._row_groups[0]))) if self._rest is None else self._rest
+        rows = self._next_rows() if self._rest is None else self._rest
         count = len(rows) if bound == self.last_key else _rows_up_to(rows, bound)
         if count == len(rows):
             self._row_groups.popleft()
@@ -140,6 +181,10 @@ class _Cursor:
             return [rows]
         self._rest = rows.slice(count, len(rows))
         return [rows.slice(0, count)] if count else []
+
+    def _next_rows(self) -> DeviceRows:
+        stored = self._read(self._row_groups[0])
+        return with_hashed_texts(self._selected(self._share.of(stored)))
 
     def _selected(self, rows: DeviceRows) -> DeviceRows:
         """A sparse file returns all its columns."""

@@ -19,6 +19,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
 from iotdb_cluster.storage.columns.frames import Column, Points, selection_of_latest
+from iotdb_cluster.storage.columns.row_sizes import copied, has_texts
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import (
     CONVERTERS,
@@ -44,6 +45,12 @@ for scaling and statistics.
 
 _SINGLE_ROW_VALUES = 64
 """A sparse row with more values stays a block. Its shape would cost more than that, and may never come again."""
+
+_COPIED_BYTES = 16_384
+"""Strings are copies already, but the other arrays are views that keep their whole entry in memory, uncounted.
+
+So a block with strings is copied from this size on. For smaller ones, the time would matter more.
+"""
 
 _ROW_BYTES = 160
 _VALUE_BYTES = 40
@@ -294,6 +301,8 @@ class MemoryTable:
 
     def _append(self, rows: DeviceRows, clean: int) -> int:
         block = MemoryBlock(rows, clean)
+        if block.size_bytes >= _COPIED_BYTES and has_texts(rows):
+            block.rows = copied(rows, 0, len(rows))
         self.blocks.append(block)
         self._new_blocks += 1
         self.empty_cells += len(rows) * len(rows.columns) - block.points

@@ -24,7 +24,7 @@ class DeviceLoad(NamedTuple):
 
     device: str
     cells: float
-    """The memory of its decoded rows, in values of 8 bytes."""
+    """The memory of its decoded rows, in values of 8 bytes. Long strings count as in `FileFacts.cells`."""
     points: float
     fill: float = 1
     """The share of its cells that have a value."""

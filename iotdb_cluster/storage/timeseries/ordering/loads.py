@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, least_band_points
+from iotdb_cluster.storage.timeseries.parquet.file_facts import text_cells
 from iotdb_cluster.storage.timeseries.parquet.format import Fill
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -47,17 +48,18 @@ def _loads_of_parts(source: Indexed, count_points: CountPoints) -> NDArray[np.fl
     """
     _, index = source
     rows = index.parts.rows[:].astype(float)
+    row_groups = index.parts.row_group[:]
     fills = index.parts.fill[:]
     in_full = rows * np.array([pattern.count(Fill.ALL) for pattern in index.fills])[fills]
     with_gaps = rows * np.array([pattern.count(Fill.SOME) for pattern in index.fills])[fills]
     points = in_full
     if with_gaps.any():
-        row_groups = index.parts.row_group[:]
         sample = int(np.bincount(row_groups, with_gaps).argmax())
         is_sampled = row_groups == sample
         share = (count_points(source, sample) - in_full[is_sampled].sum()) / with_gaps[is_sampled].sum()
         points = in_full + share * with_gaps
     cells = _CELLS_PER_SPARSE_POINT * points if index.is_sparse else rows * len(index.keys)
+    cells += rows * np.divide(text_cells(index), index.row_groups)[row_groups]
     return np.column_stack((cells, points, in_full + with_gaps))
 
 

@@ -13,6 +13,9 @@ from iotdb_cluster.types.buckets import BUCKETS, Buckets
 _SPARSE_POINT_BYTES = 4
 """About the size of a point in a sparse file."""
 
+_CELLS_PER_TEXT_KB = 32
+"""Writing and proving a kilobyte of strings takes at least as long as so many numbers."""
+
 _GREATEST_WEIGHT = 32
 """Weights are coarse, so that the files of a steady plant have equal ones, and share them."""
 
@@ -69,6 +72,11 @@ class FileFacts:
     """None while a deletion may affect the file, and no job has counted its rows."""
 
 
+def text_cells(index: FileIndex) -> list[int]:
+    """Return for each row group the cells that its strings count beyond their own. Short strings count none."""
+    return [_CELLS_PER_TEXT_KB * (index.text_bytes(at) // 1_024) for at in range(len(index.row_groups))]
+
+
 def facts_of(index: FileIndex, size: int) -> FileFacts:
     """The facts of a file of so many bytes, which no deletion affects."""
     rows = index.bucket_rows[:]
@@ -78,7 +86,7 @@ def facts_of(index: FileIndex, size: int) -> FileFacts:
     cells = size // _SPARSE_POINT_BYTES if index.is_sparse else sum(index.row_groups) * len(index.types)
     hashes = [crc32(name.encode(errors="surrogatepass"), data_type) for name, (_, data_type) in index.columns.items()]
     return FileFacts(
-        cells=cells,
+        cells=cells + sum(text_cells(index)),
         kind=min(hashes, default=0),
         shares=bucket_shares(buckets.astype(np.uint8).tobytes(), weights.astype(np.uint8).tobytes()),
         has_statistics=index.statistics_rows is not None,

@@ -161,7 +161,7 @@ def regrouped(
         waiting.append(piece)
         count += len(piece)
         size += text_bytes(piece)
-        has_long_texts = size > settings.most_text_bytes_with(len(piece.columns))
+        has_long_texts = size > settings.group_text_bytes and size > settings.most_text_bytes_with(len(piece.columns))
         del piece
         if count >= 2 * row_target or has_long_texts:
             together = joined(waiting)
