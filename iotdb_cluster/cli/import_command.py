@@ -3,8 +3,8 @@
 import glob
 import os
 import sys
-from collections.abc import Callable
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -16,17 +16,20 @@ from iotdb_cluster.apps.import_export.importer.layout import FORMS, ImportOption
 from iotdb_cluster.apps.import_export.importer.loader import ImportResult, StateFile, load, state_path
 from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
 from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
+from iotdb_cluster.apps.import_export.importer.verification import Verdict, verify
 from iotdb_cluster.cli.file_commands import resumable
-from iotdb_cluster.cli.import_report import describe, show_progress
+from iotdb_cluster.cli.import_report import describe, describe_verdict, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.encoding.local_time import machine_zone
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused, Unreachable
+from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable
 from iotdb_cluster.types.messages.wording import counted
 
 Texts = list[str] | None
+
+NOT_COMPARED_STATUS = 2
 
 
 def _option(metavar: str, text: str, *names: str) -> Any:
@@ -66,6 +69,9 @@ def import_(
         float, typer.Option(metavar="GB", min=0, max=1e9, help="Limit for unpacked archives.")
     ] = UNPACKED_MAX_BYTES / 10**9,
     resume: Annotated[bool, typer.Option("--resume", help="Continue an import that was interrupted.")] = False,
+    verify: Annotated[
+        bool, typer.Option("--verify", help="Only compare the files with the cluster; exit with 1 if they differ.")
+    ] = False,
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
@@ -81,50 +87,52 @@ def import_(
     """
     if sys.platform == "win32":
         files = [file for pattern in files for file in _matching_files(pattern)]
-    options = ImportOptions(
-        prefix=prefix,
-        member=member,
-        encoding=encoding,
-        form=form,
-        separator=separator,
-        decimal=decimal,
-        skip_lines=skip_lines,
-        header_line=header_line,
-        names=[name.strip() for name in names.split(",")] if names else [],
-        skip_columns=skip_column or [],
-        time_columns=time_column or [],
-        time_format=time_format,
-        time_zone=time_zone or "",
-        start_time=start_time,
-        year=year,
-        device_columns=[name for name in device_column if name] if device_column else None,
-        series_column=series_column,
-        types=parse_types(types),
-        no_value=null or [],
-        keep_last=keep_last,
-        guard=guard,
-    )
-    zone = zone_named(time_zone)
-    # A part may be sent twice, as with --resume. So an import survives the death of a leader that it has just called.
-    log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True, transfers=True)
-    if bad_rows is not None:
-        _check_bad_rows(bad_rows, files)
+    with _exit_if_not_compared() if verify else nullcontext():
+        options = ImportOptions(
+            prefix=prefix,
+            member=member,
+            encoding=encoding,
+            form=form,
+            separator=separator,
+            decimal=decimal,
+            skip_lines=skip_lines,
+            header_line=header_line,
+            names=[name.strip() for name in names.split(",")] if names else [],
+            skip_columns=skip_column or [],
+            time_columns=time_column or [],
+            time_format=time_format,
+            time_zone=time_zone or "",
+            start_time=start_time,
+            year=year,
+            device_columns=[name for name in device_column if name] if device_column else None,
+            series_column=series_column,
+            types=parse_types(types),
+            no_value=null or [],
+            keep_last=keep_last,
+            guard=guard,
+        )
+        zone = zone_named(time_zone)
+        # A part may be sent twice. So an import survives the death of a leader that it has just called.
+        log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True, transfers=True)
+        if bad_rows is not None:
+            _check_bad_rows(bad_rows, files)
 
-    def unit_session() -> Session:
-        """It logs in only if a file states a unit."""
-        return Session(client_nodes(node), user, password, dialect="current", time_zone=zone)
+        def unit_session() -> Session:
+            """It logs in only if a file states a unit."""
+            return Session(client_nodes(node), user, password, dialect="current", time_zone=zone)
 
-    _import(
-        files,
-        options,
-        zone,
-        log_in,
-        bad_rows,
-        int(max_unpacked * 10**9),
-        new_unit_session=unit_session,
-        dry_run=dry_run,
-        resume=resume,
-    )
+        _import(
+            files,
+            options,
+            zone,
+            log_in,
+            bad_rows,
+            int(max_unpacked * 10**9),
+            new_unit_session=unit_session,
+            dry_run=dry_run,
+            resume=resume,
+            compares=verify,
+        )
 
 
 def _import(
@@ -138,14 +146,19 @@ def _import(
     new_unit_session: Callable[[], Session],
     dry_run: bool,
     resume: bool,
+    compares: bool,
 ) -> None:
+    if compares and (dry_run or resume):
+        raise CommandRefused("--verify only compares, so it takes neither --dry-run nor --resume")
     can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
         session = _session(opened, log_in, is_needed=not dry_run)
         unit_session = None if session is None else opened.enter_context(closing(new_unit_session()))
         bar = opened.enter_context(ProgressBar())
-        on_progress = partial(show_progress, bar)
+        on_progress = partial(show_progress, bar, "comparing" if compares else "writing")
         state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
+        if resume and not can_resume:
+            bar.say("--resume does not apply to standard input or a pipe, so all rows are sent")
         job = opened.enter_context(
             open_import(
                 {"standard input" if file == STANDARD_INPUT else str(file): file for file in files},
@@ -169,6 +182,11 @@ def _import(
         if job.refusal is not None:
             raise job.refusal
         assert session is not None
+        if compares:
+            verdict = verify(job, session, on_progress)
+            bar.stop()
+            _report_verdict(verdict, bad_rows)
+            return
         done = load(job, session, on_progress=on_progress, bad_rows=bad_rows, state_file=state_file)
         bar.say(done.account)
     _report(done, bad_rows)
@@ -195,6 +213,30 @@ def _session(opened: ExitStack, log_in: Callable[[], Session], *, is_needed: boo
             raise
         complain("no node answers, so this assumes that no series exists and that times are milliseconds")
         return None
+
+
+@contextmanager
+def _exit_if_not_compared() -> Iterator[None]:
+    """The usual status 1 would say that the files and the cluster differ."""
+    try:
+        yield
+    except (ClusterError, OSError) as error:
+        complain(error.message if isinstance(error, RequestError) else str(error))
+        raise typer.Exit(NOT_COMPARED_STATUS) from error
+
+
+def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
+    print("\n".join(describe_verdict(verdict)))
+    if verdict.bad.count:
+        unchanged = f". --verify leaves {bad_rows} as it is" if bad_rows else ""
+        complain(f"not compared: {counted(verdict.bad.count, 'refused row')}, such as {verdict.bad.first}{unchanged}")
+    if verdict.missing or verdict.different:
+        complain(
+            "the cluster differs from the files. Check that the options are those of the import, and that this user "
+            "may read the series. Without --verify, the command writes the values of the files"
+        )
+    if verdict.missing or verdict.different or verdict.bad.count:
+        raise typer.Exit(1)
 
 
 def _report(done: ImportResult, bad_rows: Path | None) -> None:

@@ -4,8 +4,9 @@ from collections.abc import Iterator, Sequence
 
 from rich.cells import cell_len, set_cell_size
 
-from iotdb_cluster.apps.import_export.importer import importer
 from iotdb_cluster.apps.import_export.importer.layout import PLAIN, Layout, printable
+from iotdb_cluster.apps.import_export.importer.parts import Progress
+from iotdb_cluster.apps.import_export.importer.verification import Verdict
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.types.messages.wording import counted, plural
@@ -15,9 +16,9 @@ _PREVIEW_WIDTH, _CELL_WIDTH = 116, 48
 _SEPARATORS = {"\t": "tabs", " ": "blanks"}
 
 
-def show_progress(bar: ProgressBar, at: importer.Progress) -> None:
-    if at.rows and bar.step.description != "writing":
-        bar.begin("writing", at.total)
+def show_progress(bar: ProgressBar, step: str, at: Progress) -> None:
+    if at.rows and bar.step.description != step:
+        bar.begin(step, at.total)
     seconds = bar.step.elapsed or 0.0
     rate = f", {at.rows / seconds:,.0f} a second" if seconds > 1 else ""
     written = f"{at.rows:,} {plural(at.rows, 'row')}, {at.points:,} {plural(at.points, 'point')}{rate}"
@@ -27,20 +28,28 @@ def show_progress(bar: ProgressBar, at: importer.Progress) -> None:
 def describe(layouts: Sequence[Layout]) -> Iterator[str]:
     """The layouts in lines. Of several files that are read alike, only the first one is described in full."""
     before: list[str] = []
-    for layout in (each for each in layouts if each.column_types):
+    for layout in (each for each in layouts if each.account):
         span = f"{layout.rows:,} {plural(layout.rows, 'row')} from {layout.first} to {layout.last}"
         devices = f", {counted(layout.devices, 'device')} below {layout.below}" if layout.devices else ""
         lines = [*_form(layout), *_types(layout)]
         details = [*lines, *_preview(layout)] if lines != before else []
         before = lines
-        details += [layout.account] if layout.account else []
+        details.append(layout.account)
         yield printable(f"{layout.file}: {span + devices if layout.rows else 'has no rows'}")
         yield from (printable(f"  {line}") for line in [*details, *(f"note: {note}" for note in layout.notes)])
 
 
+def describe_verdict(verdict: Verdict) -> Iterator[str]:
+    yield from verdict.examples
+    total = verdict.equal + verdict.missing + verdict.different + verdict.expired
+    counts = f"{verdict.equal:,} equal, {verdict.missing:,} missing, {verdict.different:,} different"
+    expired = f", {verdict.expired:,} expired (older than their TTL)" if verdict.expired else ""
+    yield f"{total:,} {plural(total, 'point')}: {counts}{expired}"
+
+
 def _form(layout: Layout) -> Iterator[str]:
     parts = [layout.format, layout.member and f"'{layout.member}'"]
-    if layout.form:
+    if layout.form and layout.separator:
         separator = _SEPARATORS.get(layout.separator, repr(layout.separator))
         parts += [layout.encoding, f"separated by {separator}", f"decimal mark '{layout.decimal}'"]
         parts += [f"form {layout.form}"] if layout.form != PLAIN else []

@@ -105,9 +105,7 @@ def read(path, *, skip_bad):
         {path.name: path}, options, "Europe/Berlin", store, skip_bad=skip_bad, unpacked_max_bytes=UNPACKED_MAX_BYTES
     ) as job:
         json.dumps([asdict(layout) for layout in job.layouts])
-        # Writing line protocol needs a cluster. The survey has parsed all its lines by now.
-        if job.refusal or not job.line_files:
-            load(job, store)
+        load(job, store)
 
 
 def run(count, seed):

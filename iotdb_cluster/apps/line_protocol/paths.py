@@ -36,7 +36,7 @@ _Owners = Mapping[tuple[str, int], tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
-class _Database:
+class DatabaseKeys:
     """What the cluster last said about a database."""
 
     path: str
@@ -70,7 +70,7 @@ class DevicePaths:
     """Caches owners and devices. Any thread may use it."""
 
     def __init__(self) -> None:
-        self._databases: BoundedCache[str, _Database] = BoundedCache(_CACHE_BYTES)
+        self._databases: BoundedCache[str, DatabaseKeys] = BoundedCache(_CACHE_BYTES)
         self._devices: BoundedCache[tuple[object, str], str] = BoundedCache(_CACHE_BYTES)
         self._warned: BoundedCache[tuple[str, str], bool] = BoundedCache(_CACHE_BYTES // 64)
 
@@ -149,12 +149,14 @@ class DevicePaths:
         devices = self._cached(path).devices_of(head_of(head))
         return dict(pairwise(devices)).get(device)
 
-    def _cached(self, path: str) -> _Database:
+    def _cached(self, path: str) -> DatabaseKeys:
         return self._databases.get(path) or self._databases.put(
-            path, _Database(path, 0, {}), path.__sizeof__() + _BYTES_PER_ENTRY
+            path, DatabaseKeys(path, 0, {}), path.__sizeof__() + _BYTES_PER_ENTRY
         )
 
-    def _refreshed(self, session: Session, known: _Database, claims: Sequence[tuple[str, Sequence[str]]]) -> _Database:
+    def _refreshed(
+        self, session: Session, known: DatabaseKeys, claims: Sequence[tuple[str, Sequence[str]]]
+    ) -> DatabaseKeys:
         answer = session.claim_tag_keys(known.path, claims, known.version, takes_additions=True)
         listed = answer.found if answer.added is None else answer.added
         if listed is None:
@@ -162,17 +164,17 @@ class DevicePaths:
         owners = {(each.path, len(each.keys)): tuple(each.keys) for each in listed}
         size = sum([len(path) + sum(map(len, keys)) + _BYTES_PER_ENTRY for (path, _), keys in owners.items()])
         if answer.added is not None:
-            found = _Database(
+            found = DatabaseKeys(
                 known.path, answer.version, {**known.owners, **owners}, known.stamp, known.owners_bytes + size
             )
         else:
             stamp = known.stamp if known.owners.items() <= owners.items() else object()
-            found = _Database(known.path, answer.version, owners, stamp, size)
+            found = DatabaseKeys(known.path, answer.version, owners, stamp, size)
         return self._databases.put(known.path, found, found.owners_bytes + known.path.__sizeof__() + _BYTES_PER_ENTRY)
 
     def _claimed(
-        self, session: Session, database: _Database, heads: Iterable[Head]
-    ) -> tuple[_Database, dict[tuple[str, tuple[str, ...]], RequestError]]:
+        self, session: Session, database: DatabaseKeys, heads: Iterable[Head]
+    ) -> tuple[DatabaseKeys, dict[tuple[str, tuple[str, ...]], RequestError]]:
         """Give each measurement an owner. Returns the errors by measurement and keys."""
         # The plain path of a name with a comma may be the path with keys of another measurement.
         kinds = [kind for kind in dict.fromkeys([head[:2] for head in heads]) if kind[1] and "," not in kind[0]]

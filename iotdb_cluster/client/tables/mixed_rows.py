@@ -61,13 +61,6 @@ class MixedRows:
             self, devices=devices, times=self.times[rows], shape_of=self.shape_of[rows], starts=self.starts[rows]
         )
 
-    def text_at(self, at: int, data_type: DataType) -> str:
-        """The value at a position of `numbers`, for a preview. A long string is cut off."""
-        number = self.numbers[at]
-        if data_type is DataType.TEXT:
-            return self.texts[int(number)].decode()[:200]
-        return str(bool(number) if data_type is DataType.BOOLEAN else number.view(NATIVE[data_type])).lower()
-
     def single_values(self) -> "tuple[MixedRows, Positions]":
         """A row for each value, and the position of the row that it comes from."""
         fields, origins, field_of, starts = self.cells()

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyarrow as pa
 
@@ -14,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.loader import ImportResult, load
 from iotdb_cluster.client.tables.arrow import type_name_of
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
 
 SAMPLES = Path(__file__).parent / "samples"
 PREFIX = "root.p"
@@ -35,6 +37,24 @@ class Store:
     bad: list = field(default_factory=list)
     """Number and reason of the rows that were set aside."""
     result: ImportResult | None = None
+    owners: dict = field(default_factory=dict)
+    """Tag keys, by their path and their number."""
+
+    def claim_tag_keys(self, database, claims, known_version, *, takes_additions=False):
+        for path, keys in claims:
+            self.owners.setdefault((path, len(keys)), tuple(keys))
+        found = [SimpleNamespace(path=path, keys=keys) for (path, _), keys in self.owners.items()]
+        return SimpleNamespace(found=found, added=None, version=len(found), separatesPolicies=True)
+
+    def insert_columns(self, rows, *, tag_keys_version=None):
+        fields, *cells = rows.cells()
+        for row, place, at in zip(*cells, strict=True):
+            name, kind, _ = fields[place]
+            series = f"{rows.devices[row]}.{name}".removeprefix(f"{PREFIX}.")
+            assert STORED_AS[self.types.setdefault(series, kind.name)] is kind
+            number = rows.numbers[at].view("f8" if kind in (DataType.FLOAT, DataType.DOUBLE) else "i8").item()
+            value = rows.texts[number].decode() if kind is DataType.TEXT else number
+            self.points.setdefault(series, {})[int(rows.times[row])] = value
 
     def insert_table(self, table: pa.Table, *, device: str, time: str) -> int:
         count = 0

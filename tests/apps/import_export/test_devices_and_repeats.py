@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.apps.import_export.importer import overlaps
+from iotdb_cluster.apps.import_export.importer import points
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.import_export.rig import Store, imported
@@ -79,7 +79,7 @@ def test_even_one_correction_needs_the_option(read):
 
 def test_many_lost_values_are_refused_wherever_they_are(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 1_000)
-    monkeypatch.setattr(overlaps, "BUCKET_POINTS", 50)
+    monkeypatch.setattr(points, "BUCKET_POINTS", 50)
     text = lines("time,x", *((T + n * 37 % 101, n / 2) for n in range(250)))
     with pytest.raises(ValueRefused, match="149 of 250 rows would be overwritten, .* --keep-last"):
         read(text)

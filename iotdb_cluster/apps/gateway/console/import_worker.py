@@ -17,9 +17,10 @@ from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
-from iotdb_cluster.apps.import_export.importer.importer import Progress, open_import
+from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
+from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.session import Session

@@ -3,29 +3,43 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from itertools import starmap
 from pathlib import Path
 
+from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices
-from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, Layout, printable
-from iotdb_cluster.apps.import_export.importer.line_file import LineFile
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, Layout, listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, Targets
+from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile
+from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
+from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
-from iotdb_cluster.apps.import_export.importer.plausibility import check_repeats, check_times
-from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, all_rows
+from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
+from iotdb_cluster.apps.import_export.importer.plausibility import (
+    check_line_times,
+    check_repeats,
+    check_rounded,
+    check_times,
+)
+from iotdb_cluster.apps.import_export.importer.points import Names, Points
+from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_table
-from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Table, UnreadableRow, ignore_row, sample_of
+from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
 from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
-from iotdb_cluster.apps.import_export.importer.summary import note_on_repeats, summarise
+from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
 from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.table_parts import TablePart, TableSource
 from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
+from iotdb_cluster.apps.import_export.importer.unused_options import check_options
+from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError, ValueRefused
+from iotdb_cluster.errors import CommandRefused, MalformedInput, PathIllegal, RequestError, ValueRefused
 from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 
 _REPEATS_LEFT_MAX = 0.05
@@ -37,26 +51,20 @@ _NARROW_COLUMNS_MAX = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
-    """How far a pass over the files is. `done` and `total` have the same unit; `total` is 0 if it is unknown.
-
-    `rows` and `points` are 0 until the import writes.
-    """
-
-    done: int
-    total: int
-    rows: int = 0
-    points: int = 0
-
-
-@dataclass(frozen=True, slots=True)
 class Plan:
     """One way to read all files, and what would come of it."""
 
     surveys: Sequence[Survey]
+    line_surveys: Sequence[LineSurvey]
+    sources: Sequence[Source]
+    """The tables, and then the files of line protocol."""
+    names: Names
     types: SeriesTypes
     overlaps: Overlaps
     repeats: Repeats
+
+    def format_time(self, time: int) -> str:
+        return (self.surveys[0].reader if self.surveys else self.line_surveys[0]).format_time(time)
 
     @property
     def rows(self) -> int:
@@ -89,12 +97,14 @@ class ImportJob:
     layouts: list[Layout] = field(default_factory=list)
     """One for each file. After a refusal, they have what was found until then."""
     plan: Plan | None = None
-    """For all files but those of line protocol."""
-    line_files: list[LineFile] = field(default_factory=list)
-    repeated_in_lines: int = 0
-    """The number of their points that a later one replaces."""
     refusal: RequestError | None = None
     """Its message has the cause, and the option that solves it."""
+
+    def accepted_plan(self) -> Plan:
+        """Return the plan, or raise the refusal."""
+        if self.refusal is not None or self.plan is None:
+            raise self.refusal or CommandRefused("there is no file to import")
+        return self.plan
 
 
 @contextmanager
@@ -120,7 +130,7 @@ def open_import(
     with temporary_directory("iotdb-import-") as directory:
         job = ImportJob(Path(directory), SeriesUnits(unit_session))
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
-        planner = _Planner(job, session, on_progress, skip_bad=skip_bad)
+        planner = _Planner(job, spool, session, on_progress, skip_bad=skip_bad)
         try:
             for name, path in sources.items():
                 for source in inputs_of(name, path, spool, options.member):
@@ -138,13 +148,23 @@ class _Planner:
     """Surveys the files, with other columns of devices if their rows would overwrite each other."""
 
     def __init__(
-        self, job: ImportJob, session: Session | None, on_progress: Callable[[Progress], None], *, skip_bad: bool
+        self,
+        job: ImportJob,
+        spool: Spool,
+        session: Session | None,
+        on_progress: Callable[[Progress], None],
+        *,
+        skip_bad: bool,
     ) -> None:
         self._job = job
         self._session = session
         self._precision = session.precision if session else Precision.MS
         self._on_progress = on_progress
         self._on_bad = ignore_row if skip_bad else None
+        self._spool = spool
+        self._paths = CollectorPaths(session)
+        self._fields = LineFields()
+        self._line_files: list[LineFile] = []
         self._files: list[_File] = []
         self._candidates: dict[tuple[str, ...], Candidate] = {}
 
@@ -152,7 +172,9 @@ class _Planner:
         """Find what the first rows of a file show. A path is line protocol."""
         if isinstance(table, Path):
             layout.time_zone = normalised(layout.time_zone or zone)
-            self._job.line_files.append(LineFile(table, layout, self._precision))
+            parsed = self._spool.new_path()
+            skip_bad = self._on_bad is not None
+            self._line_files.append(LineFile(table, parsed, layout, self._fields, self._paths, skip_bad=skip_bad))
             return
         sample = sample_of(table)
         find_times(layout, table, sample, zone)
@@ -163,7 +185,10 @@ class _Planner:
 
     def finish(self, options: ImportOptions, guessed_zone: str | None) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
-        self._check_lines()
+        if not self._job.layouts:
+            return
+        check_options(options, self._job.layouts)
+        self._parse_lines(options)
         plan, suggestion = self._best_plan()
         self._show(plan)
         if plan.types.needs_check:
@@ -180,20 +205,26 @@ class _Planner:
                     )
                 per_second = self._precision.per_second
                 check_zone(survey.reader.layout, survey.first // per_second, survey.last // per_second)
+        for line_survey in plan.line_surveys:
+            check_line_times(line_survey, options)
         self._job.units.check(plan.surveys, self._job.layouts)
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)
-        if plan.repeats.points:
-            self._job.layouts[len(plan.surveys) - 1].notes.append(note_on_repeats(plan.surveys[-1], plan.repeats))
+            check_rounded(plan.line_surveys, plan.repeats)
+        self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
 
-    def _check_lines(self) -> None:
-        overlaps, files = Overlaps(), self._job.line_files
-        for file in files:
-            file.survey(overlaps, lambda *at: self._on_progress(Progress(*at)), skip_bad=self._on_bad is not None)
-        points = (each for file in files for each in file.points(overlaps))
-        self._job.repeated_in_lines = overlaps.count(points, self._job.directory).points
+    def _parse_lines(self, options: ImportOptions) -> None:
+        for file in self._line_files:
+            file.parse(self._precision, self._on_progress)
+        names = {name_of(field.name) for field in self._fields.all}
+        if not self._files and (unknown := set(options.skip_columns) - names):
+            raise ValueRefused(
+                f"--skip-column: {self._job.layouts[0].file} has no field '{shown(min(unknown))}'; it has "
+                f"{listed(sorted(names))}"
+            )
+        self._fields.find_devices(self._paths, options.skip_columns)
 
     def _best_plan(self) -> tuple[Plan, Sequence[str]]:
         """The plan, and columns that would keep its rows apart but are not certain enough to be taken."""
@@ -235,27 +266,44 @@ class _Planner:
         return readers
 
     def _plan(self, readers: Sequence[Reader]) -> Plan:
+        names = Names()
         overlaps = Overlaps()
         surveys = {each: Survey(each) for each in readers}
-        for reader, rows in self._all_rows(readers, self._on_bad):
+        for reader, rows, done, total in all_rows(readers, self._on_bad):
             surveys[reader].take(rows)
-            overlaps.take(reader, rows)
+            TablePart(reader, rows, names).mark(overlaps)
+            self._on_progress(Progress(done, total))
         # A repeated hour may reach over several batches. Only now is it certain which rows belong to its second half.
         corrected = [each for each in readers if each.times.hours.settle()]
         if corrected:
             return self._plan(readers)
-        types = SeriesTypes(list(surveys.values()), self._session)
-        repeats = overlaps.count(starmap(overlaps.points_of, self._all_rows(readers, ignore_row)), self._job.directory)
-        return Plan(list(surveys.values()), types, overlaps, repeats)
+        fields = [field for field in self._fields.all if field.device]
+        types = SeriesTypes(list(surveys.values()), fields, self._job.layouts[0], self._session)
+        line_surveys = self._survey_lines(types, names, overlaps)
+        sources: list[Source] = [TableSource(reader, names) for reader in readers]
+        sources += [survey.source for survey in line_surveys]
+        repeats = overlaps.count(self._marked_points(sources, overlaps), names, self._job.directory)
+        return Plan(list(surveys.values()), line_surveys, sources, names, types, overlaps, repeats)
 
-    def _all_rows(self, readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows]]:
-        for reader, rows, done, total in all_rows(readers, on_bad):
-            yield reader, rows
+    def _survey_lines(self, types: SeriesTypes, names: Names, overlaps: Overlaps) -> list[LineSurvey]:
+        targets = Targets(self._fields.all, types.of_fields, types.given_to_fields, names)
+        writer = LineWriter()
+        surveys = [LineSurvey(LineSource(file, targets, self._precision, writer)) for file in self._line_files]
+        for survey in surveys:
+            for part in survey.source.parts(ignore_row):
+                survey.take(part)
+                part.mark(overlaps, by_device=bool(self._files))
+                self._on_progress(Progress(part.done, survey.source.size))
+        return surveys
+
+    def _marked_points(self, sources: Sequence[Source], overlaps: Overlaps) -> Iterator[Points]:
+        for part, done, total in all_parts(sources, ignore_row):
+            yield part.points(overlaps.are_marked)
             self._on_progress(Progress(done, total))
 
     def _show(self, plan: Plan) -> None:
         """Complete the layouts. Raises `ValueRefused` if there is a problem with the types."""
-        self._job.layouts[:] = [*map(summarise, plan.surveys), *(each.layout for each in self._job.line_files)]
+        self._job.layouts[:] = [*map(summarise, plan.surveys), *map(LineSurvey.summarise, plan.line_surveys)]
         if plan.types.problems:
             raise ValueRefused(plan.types.problems[0])
 

@@ -6,42 +6,36 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, field, replace
-from functools import partial
 from pathlib import Path
-from typing import IO, TypeAlias
-
-import numpy as np
-import pyarrow as pa
+from typing import IO
 
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates, account_of
-from iotdb_cluster.apps.import_export.importer.importer import ImportJob, Plan, Progress
+from iotdb_cluster.apps.import_export.importer.importer import ImportJob, Plan
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, printable
-from iotdb_cluster.apps.import_export.importer.line_file import LineFile, Piece
-from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values, all_rows
-from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, ignore_row
+from iotdb_cluster.apps.import_export.importer.parts import Expired, Part, Progress, Written, all_parts
+from iotdb_cluster.apps.import_export.importer.points import Points, last_points
+from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.tables.arrow import TYPE_NAME
-from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode
+from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.messages.wording import counted
 
 STATE_SUFFIX = ".import-state"
 BAD_HEAD = ("line", "reason")
-TIME, DEVICE = "\0time", "\0device"
-"""Names of columns in a table for the cluster. No series can have them."""
-
-Expired: TypeAlias = dict[str, tuple[int, int, int]]
-"""The rows that a time to live has refused, by the reason: their number, the first and the last time."""
+_READ_BACK_FACTOR = 20
+"""If the points of a part lie among so many times as many others, sending them again is cheaper than finding them."""
 
 
 @dataclass(frozen=True, slots=True)
 class State:
+    """The files and options of an import, and how many rows and points it has sent."""
+
     size: int = 0
     modified_ns: int = 0
     options: str = ""
     rows: int = 0
     points: int = 0
-    expired: Expired = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,117 +113,85 @@ def load(
 ) -> ImportResult:
     """Write the files of a job, or raise its refusal.
 
-    Rows that cannot be read go to the file `bad_rows`, with number and reason. With a `state_file`, the rows that an
-    earlier run has written are read again but not sent. The last part may be sent twice, which changes nothing.
+    Refused rows go to the file `bad_rows`, with number and reason. With a `state_file`, the parts that an earlier run
+    has sent are compared with the cluster, and sent again only if it lacks one of their values. So the result is that
+    of an import without interruption: what was refused is refused again, and what was deleted meanwhile comes back.
     """
-    if job.refusal is not None or job.plan is None:
-        raise job.refusal or CommandRefused("there is no file to import")
-    state = state_file.state if state_file else State()
-    if state.points and job.plan.surveys and not job.plan.types.existing:
+    plan = job.accepted_plan()
+    if state_file and state_file.state.points and not plan.types.existing:
         raise CommandRefused("this cluster has none of the series that the import has written; run it without --resume")
     with ExitStack() as opened:
         bad = BadRows(None if bad_rows is None else opened.enter_context(_created(bad_rows)))
-        read = 0
-        for count, done, total, write in _parts(job, job.plan, session, bad):
-            read += count
-            if read > state.rows:
-                points, expired = write()
-                state = replace(state, rows=read, points=state.points + points, expired=_added(state.expired, expired))
-                if state_file:
-                    state_file.keep(state)
-            on_progress(Progress(done, total, read, state.points))
+        loader = _Loader(plan, session, bad, state_file, on_progress)
+        points = loader.run(job.directory)
     unit_note = job.units.store()
     if state_file:
         state_file.remove()
-    texts = []
-    for reason, (count, *times) in state.expired.items():
-        first, last = map(job.plan.surveys[0].reader.format_time, times)
-        texts.append(
-            f"not written: {counted(count, 'row')}, from {first} to {last}. {reason}; then import the file again"
-        )
-    replaced = _replaced(job.plan, state.expired, job.directory) + job.repeated_in_lines
+    expired = [
+        f"not written: {counted(count, 'row')}, from {plan.format_time(first)} to {plan.format_time(last)}. {reason}; "
+        "then import the file again"
+        for reason, (count, first, last) in loader.expired.items()
+    ]
     lines: Fates = sum((Counter(layout.lines) for layout in job.layouts), Counter())
-    expired_rows = sum(count for count, _, _ in state.expired.values())
-    lines.update({Fate.STORED: -expired_rows, Fate.REFUSED: expired_rows})
-    unit = "row" if all(each.reader.table.unit == "row" for each in job.plan.surveys) else "line"
-    account = "" if job.line_files else account_of(lines, unit, "stored")
-    return ImportResult(max(0, state.points - replaced), bad.count, texts, bad.first, unit_note, dict(lines), account)
+    lines.update({Fate.STORED: -loader.refused_rows, Fate.REFUSED: loader.refused_rows})
+    has_lines = plan.line_surveys or any(survey.reader.table.unit == "line" for survey in plan.surveys)
+    account = account_of(lines, "line" if has_lines else "row", "stored")
+    return ImportResult(points, bad.count, expired, bad.first, unit_note, dict(lines), account)
 
 
-def _parts(
-    job: ImportJob, plan: Plan, session: Session, on_bad: BadRow
-) -> Iterator[tuple[int, int, int, Callable[[], tuple[int, Expired]]]]:
-    """For each part of the files: its number of rows, how much is read, how much there is, and how to write it."""
-    for reader, rows, done, total in all_rows([each.reader for each in plan.surveys], on_bad):
-        yield len(rows.times), done, total, partial(send, session, reader, rows)
-    for file in job.line_files:
-        for piece in file.pieces():
-            write = partial(_send_lines, session, file, piece, on_bad)
-            yield piece.data.count(b"\n") or 1, piece.done, file.size, write
+class _Loader:
+    """One pass that writes all parts of a plan."""
 
+    def __init__(
+        self,
+        plan: Plan,
+        session: Session,
+        on_bad: BadRow,
+        state_file: StateFile | None,
+        on_progress: Callable[[Progress], None],
+    ) -> None:
+        self.refused_rows = 0
+        """The number of rows that only the cluster has refused."""
+        self.expired: Expired = {}
+        self._plan = plan
+        self._session = session
+        self._on_bad = on_bad
+        self._state_file = state_file
+        self._on_progress = on_progress
+        self._points = 0
+        self._refused_repeats = 0
 
-def _send_lines(session: Session, file: LineFile, piece: Piece, on_bad: BadRow) -> tuple[int, Expired]:
-    outcome = file.write(session, piece)
-    lines = piece.data.split(b"\n") if outcome.refused else []
-    for number, reason in sorted(outcome.refused.items()):
-        on_bad(piece.lines_before + number, [lines[number - 1].decode(errors="surrogateescape")], reason)
-    return outcome.points, {}
+    def run(self, directory: Path) -> int:
+        """Write everything, and return the number of distinct points that the cluster has taken."""
+        distinct = sum(map(len, last_points(self._write_parts(), self._plan.overlaps.points_max, directory)))
+        # A point that was refused has replaced nothing.
+        replaced = self._plan.repeats.points - (self._refused_repeats - distinct)
+        return max(0, self._points - replaced)
 
+    def _write_parts(self) -> Iterator[Points]:
+        """Write each part, and yield those of its refused points that may occur twice."""
+        before = self._state_file.state if self._state_file else State()
+        rows = 0
+        for part, done, total in all_parts(self._plan.sources, self._on_bad):
+            rows += part.row_count
+            written = self._confirm(part) if rows <= before.rows else part.write(self._session, self._on_bad)
+            self._points += written.points
+            self.refused_rows += written.refused_rows
+            self.expired = _added(self.expired, written.expired)
+            if self._state_file and rows > before.rows:
+                self._state_file.keep(replace(before, rows=rows, points=self._points))
+            self._on_progress(Progress(done, total, rows, self._points))
+            if self._plan.repeats.points:
+                refused = written.refused_points
+                refused = refused.compress(self._plan.overlaps.are_marked(refused["time"]))
+                self._refused_repeats += len(refused)
+                yield refused
 
-def send(session: Session, reader: Reader, rows: Rows) -> tuple[int, Expired]:
-    """Write rows. Returns the number of points, and the rows that a time to live has refused."""
-    expired: dict[str, set[int]] = {}
-    points = 0
-    for part, table in _tables(reader, rows):
-        try:
-            points += session.insert_table(table, device=DEVICE, time=TIME)
-        except RowsRefused as refused:
-            for row, error in refused.errors.items():
-                if error.code != StatusCode.OUT_OF_TTL_ERROR:
-                    raise error from refused
-                expired.setdefault(error.message, set()).add(int(part.places[row]))
-            written = table.drop_columns([DEVICE, TIME]).take(np.delete(np.arange(len(table)), list(refused.errors)))
-            points += sum(len(written) - column.null_count for column in written.columns)
-    times = {reason: rows.times[np.isin(rows.places, list(places))] for reason, places in expired.items()}
-    return points, {reason: (len(each), int(each.min()), int(each.max())) for reason, each in times.items()}
-
-
-def _tables(reader: Reader, rows: Rows) -> Iterator[tuple[Rows, pa.Table]]:
-    """Divide rows into tables in which each measurement has one column, and each row one device."""
-    parts = [rows]
-    if reader.columns.series:
-        used, codes = np.unique(rows.keys, return_inverse=True)
-        names = np.unique([reader.keys[key].measurement for key in used.tolist()], return_inverse=True)[1][codes]
-        parts = list(map(rows.take, np.split(np.argsort(names, kind="stable"), np.cumsum(np.bincount(names))[:-1])))
-    for part in parts:
-        used, codes = np.unique(part.keys, return_inverse=True) if len(reader.keys) > 1 else (part.keys[:1], part.keys)
-        keys = [reader.keys[key] for key in used.tolist()]
-        seen: Counter[str] = Counter()
-        tables: dict[tuple[str, int], list[Values]] = {}
-        for each in part.values:
-            seen[each.column.series_of(keys[0])] += 1
-            tables.setdefault((each.column.device, seen[each.column.series_of(keys[0])]), []).append(each)
-        for (device, _), values in tables.items():
-            devices = pa.DictionaryArray.from_arrays(codes, [key.device or device for key in keys])
-            headings = [keys[0].measurement or each.column.measurement for each in values]
-            fields = [
-                pa.field(name, each.array.type, metadata={TYPE_NAME: each.type_name})
-                for name, each in zip(headings, values, strict=True)
-            ]
-            table = pa.table([each.array for each in values], schema=pa.schema(fields))
-            yield part, table.append_column(TIME, pa.array(part.times)).append_column(DEVICE, devices)
-
-
-def _replaced(plan: Plan, expired: Expired, directory: Path) -> int:
-    """The number of written points that a later one has replaced."""
-    if not expired or not plan.repeats.points:
-        return plan.repeats.points
-    oldest = max(last for _, _, last in expired.values())
-    passes = all_rows([each.reader for each in plan.surveys], ignore_row)
-    written = (
-        plan.overlaps.points_of(reader, rows.take(np.flatnonzero(rows.times > oldest))) for reader, rows, _, _ in passes
-    )
-    return plan.overlaps.count(written, directory).points
+    def _confirm(self, part: Part) -> Written:
+        """Write a part of an earlier run again, unless that would change nothing."""
+        points = part.points()
+        pairs = read_back(self._session, points, self._plan.names, _READ_BACK_FACTOR * len(points))
+        return Written(len(points)) if are_equal(pairs).all() else part.write(self._session, self._on_bad)
 
 
 def _added(before: Expired, more: Expired) -> Expired:

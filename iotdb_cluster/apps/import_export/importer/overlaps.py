@@ -1,34 +1,37 @@
 """Counts the points that have the same series and time as another one, with flat memory.
 
-The survey marks the times that may occur twice. Most files have none. Otherwise, one more pass writes the points at
-those times into files by their hash, and each file is sorted in memory.
+The survey marks the times that may occur twice. Most files have none. Otherwise, one more pass sorts the points at
+those times.
 """
 
-import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
-import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
-from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
+from iotdb_cluster.apps.import_export.importer.points import HASH_BITS, OF_TABLE, Names, Points, hashed, last_points
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
-Points: TypeAlias = NDArray[Any]
-"""Records of `_POINT`. Devices and measurements are numbered, and a value is a fingerprint."""
-Names: TypeAlias = tuple[Sequence[str], NDArray[np.intp]]
-"""Distinct names, and for each point the position of its name."""
+_SPANS = 4
+"""InfluxDB exports its shards in the order of their names: 1, 10, 100, 11, 2. Later ones fill the gaps."""
 
-BUCKET_POINTS = 500_000
-_BUCKETS_MAX = 4_096
-_MARK_BITS = 22
-_POINT = np.dtype([("device", np.int32), ("measurement", np.int32), ("time", np.int64), ("value", np.int64)])
-_GOLDEN = np.uint64(0x9E3779B97F4A7C15)
+
+class Example(NamedTuple):
+    series: str
+    time: int
+
+    def text(self, format_time: Callable[[int], str]) -> str:
+        return f"{path_text(self.series)} at {format_time(self.time)}"
+
+
+_NO_EXAMPLE = Example("", 0)
 
 
 @dataclass(slots=True)
@@ -37,126 +40,103 @@ class Repeats:
 
     points: int = 0
     rows: int = 0
-    """The number of rows in which such a point has another value, which is lost."""
-    series: str = ""
-    """An example of those."""
-    time: int = 0
+    """The number of rows of tables in which such a point has another value, which is lost."""
+    row_example: Example = _NO_EXAMPLE
+    rounded: int = 0
+    """The number of points of lines whose timestamp differs from the later one below the unit of the cluster."""
+    rounded_example: Example = _NO_EXAMPLE
+    finer_unit: Precision = Precision.US
+    """It would keep those apart."""
+    corrected: int = 0
+    """The number of points of lines to which a later line with the very same timestamp gives another value."""
+
+    def take(self, earlier: Points, later: Points, names: Names) -> None:
+        self.points += len(earlier)
+        differs = earlier["value"] != later["value"]
+        of_lines = (earlier["rest_ns"] != OF_TABLE) & (later["rest_ns"] != OF_TABLE)
+        is_rounded = of_lines & (earlier["rest_ns"] != later["rest_ns"])
+        self.corrected += int(np.count_nonzero(of_lines & differs & ~is_rounded))
+        if len(lost := earlier[differs & ~of_lines]):
+            if not self.rows:
+                self.row_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
+            # A row has a point in each column, so count the column that loses most.
+            self.rows += int(np.unique(lost["measurement"], return_counts=True)[1].max())
+        if len(lost := earlier[is_rounded]):
+            if not self.rounded:
+                self.rounded_example = Example(names.series_of(lost[0]), int(lost["time"][0]))
+            self.rounded += len(lost)
+            if (lost["rest_ns"] // 1_000 == later["rest_ns"][is_rounded] // 1_000).any():
+                self.finer_unit = Precision.NS
 
 
 class Overlaps:
+    """An *owner* is the number of a device, or of a series."""
+
     def __init__(self) -> None:
-        self._marks: NDArray[np.bool_] | None = None
+        self.points_max = 0
+        self._marks: Mask | None = None
         """By the hash of a time: whether it may occur twice."""
-        self._ranges: dict[str, tuple[int, int]] = {}
-        """The first and the last time of each device so far."""
-        self._points_max = 0
-        self._numbers: dict[str, int] = {}
+        self._firsts = np.zeros((0, _SPANS), np.int64)
+        self._lasts = np.zeros((0, _SPANS), np.int64)
+        """By owner: spans that cover all of its times so far. Those of an owner without times end before they begin."""
 
-    def take(self, reader: Reader, rows: Rows) -> None:
-        in_headings = list({column.device for column in reader.columns.measured})
-        used = np.flatnonzero(np.bincount(rows.keys)).tolist()
-        devices = {key: [reader.keys[key].device] if reader.columns.devices else in_headings for key in used}
-        self.take_times(rows.times, rows.keys, devices, len(rows.times) * len(reader.columns.measured))
+    def take(self, times: Times, keys: NDArray[np.intp], owners: NDArray[np.intp], points: int) -> None:
+        """Mark the times that occur twice with one key, or that lie among earlier times of the key's owners.
 
-    def take_times(
-        self, times: Times, keys: NDArray[np.intp], devices: Mapping[int, Sequence[str]], points: int
-    ) -> None:
-        """Mark the times that occur twice with one key, or that lie among earlier rows of the key's devices."""
-        self._points_max += points
-        if len(devices) > 1 or not (times[1:] > times[:-1]).all():
+        `owners` has a row for each key. Different keys stand for different series.
+        """
+        self.points_max += points
+        key_steps = np.diff(keys)
+        if not ((key_steps > 0) | ((key_steps == 0) & (times[1:] > times[:-1]))).all():
             order = np.lexsort((times, keys))
             times, keys = times[order], keys[order]
             self._mark(times[1:][(times[1:] == times[:-1]) & (keys[1:] == keys[:-1])])
         begins = np.flatnonzero(np.diff(keys, prepend=-1))
-        for key, own in zip(keys[begins].tolist(), np.split(times, begins[1:]), strict=True):
-            low, high = int(own[0]), int(own[-1])
-            for device in devices[key]:
-                first, last = self._ranges.get(device, (high + 1, low - 1))
-                if low <= last and high >= first:
-                    self._mark(own[(own >= first) & (own <= last)])
-                self._ranges[device] = min(first, low), max(last, high)
+        counts = np.diff(begins, append=len(keys))
+        lows, highs = times[begins], times[begins + counts - 1]
+        owners = owners[keys[begins]]
+        self._make_room(int(owners.max()) + 1)
+        firsts, lasts = (each[owners].reshape(len(owners), -1) for each in (self._firsts, self._lasts))
+        is_touched = (lows[:, None] <= lasts) & (highs[:, None] >= firsts)
+        if is_touched.any():
+            first = firsts.min(axis=1, where=is_touched, initial=GREATEST_TIME).repeat(counts)
+            last = lasts.max(axis=1, where=is_touched, initial=LEAST_TIME).repeat(counts)
+            self._mark(times[(times >= first) & (times <= last)])
+        self._add_spans(owners.ravel(), lows.repeat(owners.shape[1]), highs.repeat(owners.shape[1]))
+
+    def _make_room(self, count: int) -> None:
+        if count > len(self._firsts):
+            more = (0, max(count - len(self._firsts), len(self._firsts) // 2)), (0, 0)
+            self._firsts = np.pad(self._firsts, more, constant_values=GREATEST_TIME)
+            self._lasts = np.pad(self._lasts, more, constant_values=LEAST_TIME)
+
+    def _add_spans(self, owners: NDArray[np.intp], lows: Times, highs: Times) -> None:
+        """Give each owner one more span, and join the two that are closest."""
+        order = np.argsort(owners)
+        owners, begins = np.unique(owners[order], return_index=True)
+        low = np.minimum.reduceat(lows[order], begins)[:, None]
+        high = np.maximum.reduceat(highs[order], begins)[:, None]
+        is_new = self._firsts[owners] > self._lasts[owners]
+        # Sorting the beginnings and the ends apart from each other keeps the covered times the same.
+        firsts = np.sort(np.hstack([np.where(is_new, low, self._firsts[owners]), low]))
+        lasts = np.sort(np.hstack([np.where(is_new, high, self._lasts[owners]), high]))
+        closest = (firsts[:, 1:].astype(np.float64) - lasts[:, :-1]).argmin(axis=1)[:, None]
+        self._firsts[owners] = firsts[np.arange(_SPANS + 1) != closest + 1].reshape(-1, _SPANS)
+        self._lasts[owners] = lasts[np.arange(_SPANS + 1) != closest].reshape(-1, _SPANS)
 
     def _mark(self, times: Times) -> None:
         if len(times):
-            self._marks = np.zeros(1 << _MARK_BITS, np.bool_) if self._marks is None else self._marks
-            self._marks[_hashed(times)] = True
+            self._marks = np.zeros(1 << HASH_BITS, np.bool_) if self._marks is None else self._marks
+            self._marks[hashed(times)] = True
 
-    def marked(self, times: Times) -> NDArray[np.intp]:
-        """The positions of the times that may occur twice."""
-        return np.zeros(0, np.intp) if self._marks is None else np.flatnonzero(self._marks[_hashed(times)])
+    def are_marked(self, times: Times) -> Mask:
+        """True for the times that may occur twice."""
+        return np.zeros(len(times), np.bool_) if self._marks is None else self._marks[hashed(times)]
 
-    def points(self, devices: Names, measurements: Names, times: Times, values: NDArray[np.int64] | int) -> Points:
-        """Points in the form that `count` takes."""
-        points = np.empty(len(times), _POINT)
-        for part, (names, codes) in ("device", devices), ("measurement", measurements):
-            points[part] = np.array([self._numbers.setdefault(name, len(self._numbers)) for name in names])[codes]
-        points["time"], points["value"] = times, values
-        return points
-
-    def points_of(self, reader: Reader, rows: Rows) -> Points:
-        """The same for the marked rows of a table."""
-        rows = rows.take(self.marked(rows.times))
-        used, codes = np.unique(rows.keys, return_inverse=True)
-        keys = [reader.keys[key] for key in used.tolist()]
-        found = [np.zeros(0, _POINT)]
-        if not keys:
-            return found[0]
-        for each in rows.values:
-            is_valid = mask_of(each.array.is_valid())
-            devices = [key.device or each.column.device for key in keys], codes[is_valid]
-            measurements = [key.measurement or each.column.measurement for key in keys], codes[is_valid]
-            found.append(
-                self.points(devices, measurements, rows.times[is_valid], _fingerprints(each.array.drop_null()))
-            )
-        return np.concatenate(found)
-
-    def count(self, batches: Iterable[Points], directory: Path) -> Repeats:
+    def count(self, batches: Iterable[Points], names: Names, directory: Path) -> Repeats:
         """Count exactly. `batches` has all points at marked times, and is read only if there are such times."""
-        found = Repeats()
-        if self._marks is None:
-            return found
-        buckets = min(_BUCKETS_MAX, self._points_max // BUCKET_POINTS + 1)
-        with tempfile.TemporaryDirectory(dir=directory) as temporary:
-            for batch in batches:
-                # Reducing each batch keeps a bucket small even if all rows have the same time.
-                points = self._reduced(batch, found)
-                places = _hashed(points["time"] + points["device"]) % buckets
-                order = np.argsort(places, kind="stable")
-                used, begins = np.unique(places[order], return_index=True)
-                for place, part in zip(used.tolist(), np.split(points[order], begins[1:]), strict=False):
-                    with Path(temporary, str(place)).open("ab") as file:
-                        file.write(part.tobytes())
-            for path in sorted(Path(temporary).iterdir()):
-                self._reduced(np.fromfile(path, _POINT), found)
-        return found
-
-    def _reduced(self, points: Points, found: Repeats) -> Points:
-        """Keep the last point of each series and time, and count the others."""
-        points = points[np.lexsort((points["time"], points["measurement"], points["device"]))]
-        is_replaced = np.zeros(len(points), np.bool_)
-        is_replaced[:-1] = np.logical_and.reduce(
-            [np.diff(points[part]) == 0 for part in ("device", "measurement", "time")]
-        )
-        found.points += int(is_replaced.sum())
-        lost = points[:-1][is_replaced[:-1] & (np.diff(points["value"]) != 0)]
-        if len(lost):
-            # A row has a point in each column, so count the column that loses most.
-            found.rows += int(np.unique(lost["measurement"], return_counts=True)[1].max())
-            if not found.series:
-                names = list(self._numbers)
-                found.series = series_path(names[lost["device"][0]], names[lost["measurement"][0]])
-                found.time = int(lost["time"][0])
-        kept: Points = points[~is_replaced]
-        return kept
-
-
-def _hashed(times: Times) -> NDArray[np.intp]:
-    return ((times.astype(np.uint64) * _GOLDEN) >> np.uint64(64 - _MARK_BITS)).astype(np.intp)
-
-
-def _fingerprints(values: pa.Array) -> NDArray[np.int64]:
-    """Numbers that are equal for equal values."""
-    if pa.types.is_string(values.type) or pa.types.is_binary(values.type):
-        return np.array([hash(each) for each in values.to_pylist()], np.int64)
-    numbers: NDArray[Any] = values.to_numpy(zero_copy_only=False)
-    return numbers.astype(np.float64).view(np.int64) if numbers.dtype.kind == "f" else numbers.astype(np.int64)
+        repeats = Repeats()
+        if self._marks is not None:
+            for _ in last_points(batches, self.points_max, directory, partial(repeats.take, names=names)):
+                pass
+        return repeats

@@ -2,19 +2,20 @@
 
 from collections.abc import Sequence
 from datetime import UTC, timedelta, tzinfo
+from time import time_ns
 
 import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, shown
+from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import Survey
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import plural
@@ -27,6 +28,8 @@ _COUNTER_YEARS = range(1969, 1973)
 _EXAMPLE_MAX_MS = 20_000
 """Larger numbers may be the days of a spreadsheet."""
 _EXAMPLE_ROWS_MAX = 10_000
+_FIRST_RECENT_YEAR = 1990
+_KEEP_LAST = "--keep-last stores the last value of each time. Nothing was written"
 _UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
 _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
 """One zone for each common rule of setting the clocks back."""
@@ -58,6 +61,26 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
         )
 
 
+def check_line_times(survey: LineSurvey, options: ImportOptions) -> None:
+    """Raise `ValueRefused` if the guessed units of lines give implausible times."""
+    units = survey.source.file.times.guessed_units_ns
+    per_second = survey.source.precision.per_second
+    is_example = len(units) == 1 and 0 <= survey.first <= survey.last < _EXAMPLE_MAX_MS * per_second
+    if options.time_format or not units or is_example or not survey.rows:
+        return
+    # A device whose clock is not set writes small numbers in the unit of the others. They can look like any year.
+    next_year = 1971 + time_ns() // (10**9 * YEAR_S)
+    years = _NUMBER_YEARS if len(units) == 1 else range(_FIRST_RECENT_YEAR, next_year + 1)
+    for time in (survey.first, survey.last):
+        year = 1970 + time // (per_second * YEAR_S)
+        if year in _COUNTER_YEARS or year not in years:
+            raise ValueRefused(
+                f"{survey.source.file.layout.file}: guessing the unit of each timestamp gives the implausible time "
+                f"{survey.format_time(time)}. Pass --time-format 'ns' for an export of InfluxDB, or else s, ms or us; "
+                "--time-format 'auto' accepts the guess. Nothing was written"
+            )
+
+
 def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Sequence[str]) -> None:
     """Raise `ValueRefused` if rows overwrite each other with other values, however few they are.
 
@@ -66,17 +89,14 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
     if not repeats.rows:
         return
     reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
-    time_s = repeats.time // reader.precision.per_second
+    time_s = repeats.row_example.time // reader.precision.per_second
     winter, zone = _offset_before_gap(time_s, surveys[0]), _zone_that_repeats(time_s, surveys[0])
     if winter:
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
         remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
     elif finer := _unit_that_keeps_apart(surveys, repeats):
-        remedy = (
-            f"Their times differ only below the {_UNIT_NAMES[reader.precision]}, which is the unit of this cluster. "
-            f"To keep them all, import the file into a new cluster with the setting timestamp_precision: {finer.value}"
-        )
+        remedy = _advice_on_unit(reader.precision, finer)
     elif zone:
         remedy = f"Some clocks repeat an hour there. Pass the zone of the logger, such as --time-zone={zone}"
     else:
@@ -86,14 +106,28 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
         )
     raise ValueRefused(
         f"{reader.layout.file}{' and others' if len(surveys) > 1 else ''}: {min(repeats.rows, rows):,} of {rows:,} "
-        f"{plural(rows, 'row')} would be overwritten, such as {example_of(repeats, surveys[0])}. {remedy}. "
-        "--keep-last stores the last value of each time. Nothing was written"
+        f"{plural(rows, 'row')} would be overwritten, such as {repeats.row_example.text(reader.format_time)}. "
+        f"{remedy}. {_KEEP_LAST}"
     )
 
 
-def example_of(repeats: Repeats, survey: Survey) -> str:
-    """A point that is overwritten."""
-    return f"{path_text(repeats.series)} at {survey.reader.format_time(repeats.time)}"
+def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
+    """Raise `ValueRefused` if lines overwrite each other only because the cluster rounds their timestamps."""
+    if repeats.rounded:
+        source = surveys[0].source
+        raise ValueRefused(
+            f"{source.file.layout.file}{' and others' if len(surveys) > 1 else ''}: {repeats.rounded:,} "
+            f"{plural(repeats.rounded, 'point')} would be overwritten, such as "
+            f"{repeats.rounded_example.text(surveys[0].format_time)}. "
+            f"{_advice_on_unit(source.precision, repeats.finer_unit)}. {_KEEP_LAST}"
+        )
+
+
+def _advice_on_unit(present: Precision, finer: Precision) -> str:
+    return (
+        f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. "
+        f"To keep them all, import the file into a new cluster with the setting timestamp_precision: {finer.value}"
+    )
 
 
 def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Precision | None:
@@ -103,11 +137,11 @@ def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Preci
         own_keys = [
             place
             for place, key in enumerate(reader.keys)
-            if any(column.series_of(key) == repeats.series for column in reader.columns.measured)
+            if any(column.series_of(key) == repeats.row_example.series for column in reader.columns.measured)
         ]
         finest = time_reader(reader.layout, UTC, Precision.NS)
         for rows in reader.rows(ignore_row):
-            places = rows.places[(rows.times == repeats.time) & np.isin(rows.keys, own_keys)]
+            places = rows.places[(rows.times == repeats.row_example.time) & np.isin(rows.keys, own_keys)]
             if len(places):
                 cells = [each.take(places) for each in time_cells(reader.layout, rows.batch.columns)]
                 times, bad = finest.read_columns(cells)

@@ -235,7 +235,7 @@ class Reader:
             cells = pc.replace_substring_regex(cast_each(cells, pa.string())[0], r"^(\d{4})-(\d\d)-(\d\d)$", r"\1\2\3")
         if reading.type_name == "DATE":
             numbers, bad = values_of(cells, ARROW[stored], reading, no_value)
-            return numbers, bad | _are_no_dates(numbers)
+            return numbers, bad | are_no_dates(numbers)
         if cells.type != pa.string():
             return cast_each(cells, ARROW[stored])
         if stored is not DataType.TEXT:
@@ -250,7 +250,7 @@ class Reader:
         return cells, np.zeros(len(cells), np.bool_)
 
 
-def _are_no_dates(numbers: pa.Array) -> Mask:
+def are_no_dates(numbers: pa.Array) -> Mask:
     """A DATE is a number such as 20240229. A spreadsheet's 45351 is none, and neither is 20240230."""
     years, rest = np.divmod(numbers.fill_null(19700101).to_numpy().astype(np.int64), 10_000)
     months, days = np.divmod(rest, 100)

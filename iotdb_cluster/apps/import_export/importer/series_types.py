@@ -9,6 +9,7 @@ from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import SHOWS_MARK, Reading
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, Survey
 from iotdb_cluster.client.session import Session
@@ -31,7 +32,14 @@ _DEVICES_ASKED_MAX = 20
 class SeriesTypes:
     """Sets the readings of all readers: the given type, or that of the existing series, or the detected one."""
 
-    def __init__(self, surveys: Sequence[Survey], session: Session | None) -> None:
+    def __init__(
+        self, surveys: Sequence[Survey], fields: Sequence[LineField], layout: Layout, session: Session | None
+    ) -> None:
+        """`fields` are those of line protocol, and `layout` is that of the first file."""
+        self.of_fields: dict[str, str] = {}
+        """The type of each series that lines write."""
+        self.given_to_fields: set[str] = set()
+        """Those of them whose type an option names."""
         self.problems: list[str] = []
         """Reasons to refuse the import."""
         self.needs_check = False
@@ -47,17 +55,49 @@ class SeriesTypes:
                         if given := given_type(survey, column, key):
                             self._given[series] = _type_for_both(given, self._given.get(series, given))
         all_series = {column.series_of(key) for each in surveys for column in each.columns for key in each.reader.keys}
+        all_series |= {field.series for field in fields}
         self.existing = _existing_types(session, all_series) if session else {}
-        unknown = set(surveys[0].reader.layout.types) if surveys else set()
+        unknown = set(layout.types) - {name_of(field.name) for field in fields}
         for survey in surveys:
             self._choose(survey)
             unknown -= {alias for column in survey.columns for alias in column.aliases}
             unknown -= {name_of(key.measurement) for key in survey.reader.keys}
+        by_series: dict[str, list[LineField]] = {}
+        for field in fields:
+            by_series.setdefault(field.series, []).append(field)
+        for series, own in by_series.items():
+            self.of_fields[series] = self._type_of_field(series, own, layout.types)
         if unknown := unknown - all_series:
-            headings = listed([column.heading for column in surveys[0].columns])
-            self.problems.insert(
-                0, f"--types: {surveys[0].reader.layout.file} has no column '{shown(min(unknown))}'; it has {headings}"
+            names = [column.heading for survey in surveys[:1] for column in survey.columns]
+            headings = listed(names or sorted({name_of(field.name) for field in fields}))
+            self.problems.insert(0, f"--types: {layout.file} has no column '{shown(min(unknown))}'; it has {headings}")
+
+    def _type_of_field(self, series: str, fields: Sequence[LineField], types: Mapping[str, str]) -> str:
+        """Choose the type of a series of lines. In a new one, the first value decides, but DOUBLE takes all numbers."""
+        name = name_of(fields[0].name)
+        there = self.existing.get(series)
+        if given := types.get(series) or types.get(name):
+            self.given_to_fields.add(series)
+            if there is not None and STORED_AS[given] is not there and not _is_narrower(given, there.name):
+                problem = f"field '{shown(name)}': {path_text(series)} is {there.name} in the cluster, not {given}"
+                self.problems.append(f"{problem}. {type_change(series, there, given)}")
+            return given
+        first = fields[0].type_name
+        if there is not None:
+            return first if STORED_AS[first] is there else there.name
+        # Tables are written first, so they create the series.
+        if of_table := self._given.get(series) or self._detected.get(series):
+            return of_table
+        numbers = {"INT64", "DOUBLE"}
+        if first not in numbers or not numbers <= {field.type_name for field in fields}:
+            return first
+        if any(field.is_beyond_double for field in fields):
+            self.problems.append(
+                f"field '{shown(name)}': {path_text(series)} has decimals, and DOUBLE would round its integers beyond "
+                f"2^53; --types '{shown(name)}=DOUBLE' accepts that, and --types '{shown(name)}=INT64' refuses the "
+                "decimals"
             )
+        return "DOUBLE"
 
     def _choose(self, survey: Survey) -> None:
         reader, layout = survey.reader, survey.reader.layout
@@ -97,7 +137,7 @@ class SeriesTypes:
                     f"would round its integers beyond 2^53; --types '{shown(column.heading)}=DOUBLE' accepts that"
                 )
             return name, wider
-        advice = _type_change(series, there, given or own)
+        advice = type_change(series, there, given or own)
         if kinds and given and STORED_AS[given] is not there and not _is_narrower(given, there.name):
             problem = (
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} in the cluster, not {given}"
@@ -240,7 +280,7 @@ def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType
     return found
 
 
-def _type_change(series: str, present: DataType, wanted: str) -> str:
+def type_change(series: str, present: DataType, wanted: str) -> str:
     """The advice for a series that does not take values of the wanted type."""
     if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
         return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"

@@ -1,6 +1,6 @@
 """Completes the layout of a file with what its survey has found: counts, types, notes and the first rows."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +14,6 @@ from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
 from iotdb_cluster.apps.import_export.importer.fates import account_of, with_excluded
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
-from iotdb_cluster.apps.import_export.importer.plausibility import example_of
 from iotdb_cluster.apps.import_export.importer.reader import Reader
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
@@ -25,7 +24,8 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
 
 PREVIEW_ROWS = 5
-_PREVIEW_CHARACTERS = 200
+PREVIEW_CHARACTERS = 200
+NOTE_ON_1970 = "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
 
 
 def summarise(survey: Survey) -> Layout:
@@ -58,16 +58,20 @@ def summarise(survey: Survey) -> Layout:
         layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
         layout.preview = _preview(reader)
         if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
-            layout.notes.append(
-                "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
-            )
+            layout.notes.append(NOTE_ON_1970)
     return layout
 
 
-def note_on_repeats(survey: Survey, repeats: Repeats) -> str:
+def notes_on_repeats(repeats: Repeats, format_time: Callable[[int], str]) -> Iterator[str]:
     if repeats.rows:
-        return f"a later row overwrites {counted(repeats.rows, 'row')}, such as {example_of(repeats, survey)}"
-    return f"repeated with the same value: {counted(repeats.points, 'point')}"
+        yield f"a later row overwrites {counted(repeats.rows, 'row')}, such as {repeats.row_example.text(format_time)}"
+    if repeats.rounded:
+        example = repeats.rounded_example.text(format_time)
+        yield f"rounded timestamps overwrite {counted(repeats.rounded, 'point')}, such as {example}"
+    if repeats.corrected:
+        yield f"later lines with the same timestamp change {counted(repeats.corrected, 'point')}"
+    if repeats.points and not (repeats.rows or repeats.rounded or repeats.corrected):
+        yield f"repeated with the same value: {counted(repeats.points, 'point')}"
 
 
 def _notes(survey: Survey, column: ValueColumn, cases: set[tuple[Reading | None, int]]) -> Iterator[str]:
@@ -110,7 +114,7 @@ def _preview(reader: Reader) -> dict[str, list[Any]]:
     cells = {column: [""] * len(keys) for column in reader.columns.measured}
     for each in rows.values:
         texts = as_digits(each.array).cast(pa.string()).fill_null("").to_pylist()
-        cells[each.column] = [a or b[:_PREVIEW_CHARACTERS] for a, b in zip(cells[each.column], texts, strict=True)]
+        cells[each.column] = [a or b[:PREVIEW_CHARACTERS] for a, b in zip(cells[each.column], texts, strict=True)]
     columns += [(path_text(column.series_of(Key()).lstrip(".")), texts) for column, texts in cells.items()]
     return {
         "columns": [name for name, _ in columns],

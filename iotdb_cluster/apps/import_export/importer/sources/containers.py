@@ -77,8 +77,11 @@ class Spool:
         self._unpacked_bytes = self._written_bytes = 0
         self._numbers = count()
 
+    def new_path(self) -> Path:
+        return self.directory / str(next(self._numbers))
+
     def write(self, chunks: Iterable[bytes]) -> Path:
-        path = self.directory / str(next(self._numbers))
+        path = self.new_path()
         with path.open("wb") as file:
             for chunk in chunks:
                 self._written_bytes += file.write(chunk)

@@ -12,6 +12,7 @@ from iotdb_cluster.apps.import_export.guard import unguarded
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.lines.pieces import is_line_protocol
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
@@ -27,10 +28,9 @@ from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
 from iotdb_cluster.apps.import_export.importer.unit_names import units_among
 from iotdb_cluster.errors import ValueRefused
 
-CSV, JSON = "CSV", "JSON"
+CSV, JSON, LINE_PROTOCOL = "CSV", "JSON", "line protocol"
 HEAD_LINES = 400
 
-_LINE_PROTOCOL = re.compile(r'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|[-+.\dtTfF][\w.+-]*(?:,|\s))')
 _BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)')
 
 
@@ -54,8 +54,8 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
         layout.encoding, layout.separator, layout.guard = "utf-8", ",", False
     path = as_utf_8(path, layout, spool)
     head = _head_of(path)
-    if not layout.separator and _is_line_protocol(head):
-        found("line protocol")
+    if not layout.separator and is_line_protocol(head):
+        found(LINE_PROTOCOL)
         return path
     declared: dict[int, str] = {}
     if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
@@ -157,10 +157,3 @@ def _head_of(path: Path) -> list[str]:
             # The csv module refuses a carriage return inside a line.
             lines.append(line.decode("utf-8-sig", "surrogateescape").rstrip("\r\n").replace("\r", " ") + "\n")
     return lines
-
-
-def _is_line_protocol(head: list[str]) -> bool:
-    """True if half of the first lines look like `name field=value`. A table would have a line of headings."""
-    lines = [line for line in head if line.strip() and not line.lstrip().startswith(("#", "CREATE DATABASE"))]
-    found = [_LINE_PROTOCOL.match(line) is not None for line in lines[:50]]
-    return any(found) and 2 * sum(found) >= len(found) and "=" in lines[0]

@@ -1,0 +1,75 @@
+"""Foresees the paths that the gateway gives to measurements with tags, without changing the cluster."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from iotdb_cluster.apps.line_protocol.parser import Head
+from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DatabaseKeys
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, series_path, stored_path
+
+
+class CollectorPaths:
+    """The paths of one import. As at the gateway, what comes first gets the plain path."""
+
+    def __init__(self, session: Session | None) -> None:
+        """Without a session, the cluster counts as empty."""
+        self._session = session
+        self._owners: dict[str, dict[tuple[str, int], tuple[str, ...]]] = {}
+
+    def database_path(self, database: str, policy: str) -> str:
+        """Find where the lines of a retention policy go; raises `PathIllegal` for a name that no database can have."""
+        path = f"{ROOT}.{node_of(database)}"
+        check_device(path)
+        if policy in DEFAULT_POLICIES:
+            return path
+        own = f"{ROOT}.{node_of(database + POLICY_SIGN + policy)}"
+        check_device(own)
+        return own if self._session is None or self._session.claim_tag_keys(path, (), 0).separatesPolicies else path
+
+    def devices_of(self, database: str, head: Head) -> list[str]:
+        """List the possible devices of a line, the best one first."""
+        if database not in self._owners:
+            stored = self._session.claim_tag_keys(database, (), 0).found if self._session else None
+            self._owners[database] = {(each.path, len(each.keys)): tuple(each.keys) for each in stored or ()}
+        owners = self._owners[database]
+        if head.tag_keys and "," not in head.measurement:
+            owners.setdefault((f"{database}.{node_of(head.measurement)}", len(head.tag_keys)), head.tag_keys)
+        return DatabaseKeys(database, 0, owners).devices_of(head)
+
+    def devices_of_fields(self, database: str, fields: Sequence[tuple[Head, str]]) -> Iterator[str]:
+        """Yield the device of each field: the first one where its series lies neither above nor below another."""
+        series = set(self._stored_series(database, {_stem_of(head.measurement) for head, _ in fields}))
+        inner = {above for path in series for above in _paths_above(path)}
+        choices: dict[Head, list[str]] = {}
+        for head, name in fields:
+            if head not in choices:
+                choices[head] = self.devices_of(database, head)
+            for device in choices[head]:
+                path = series_path(device, name)
+                if path not in inner and series.isdisjoint(_paths_above(path)):
+                    break
+            series.add(path)
+            inner.update(_paths_above(path))
+            yield device
+
+    def _stored_series(self, database: str, stems: Collection[str]) -> Iterator[str]:
+        """Yield the series that may be in the way of these measurements."""
+        if self._session is None:
+            return
+        with self._session.query(f"SHOW TIMESERIES {path_text(database)}") as result:
+            place = result.columns.index("timeseries")
+            for row in result:
+                path = stored_path(row[place])
+                if _stem_of(name_of(path[len(database) + 1 :].partition(".")[0])) in stems:
+                    yield path
+
+
+def _stem_of(measurement: str) -> str:
+    """The part that all names of a measurement share, with or without their tag keys."""
+    return measurement.partition(",")[0].rstrip("\\")
+
+
+def _paths_above(path: str) -> Iterator[str]:
+    while path := path.rpartition(".")[0]:
+        yield path

@@ -1,0 +1,155 @@
+"""Parses a file of line protocol, once, and finds its databases and the unit of its timestamps."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
+from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
+from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields
+from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells, Origin, read_cells, write_cells
+from iotdb_cluster.apps.import_export.importer.lines.pieces import Piece, Pieces, joined_lines
+from iotdb_cluster.apps.import_export.importer.lines.times import AUTO, LineTimes
+from iotdb_cluster.apps.import_export.importer.parts import Progress
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, UnreadableRow, ignore_row
+from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, parse
+from iotdb_cluster.errors import PathIllegal, ValueRefused
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import check_device, stored_path
+from iotdb_cluster.types.precision import Precision
+
+_NO_TIME = -(2**63)
+_ONLY_NANOSECONDS = 5 * 10**15
+"""In any coarser unit, such a timestamp lies after the year 2128."""
+_STATISTICS = "_internal"
+
+
+class LineFile:
+    """A prefix takes the place of the database that the file names."""
+
+    times: LineTimes
+
+    def __init__(
+        self, path: Path, parsed: Path, layout: Layout, fields: LineFields, paths: CollectorPaths, *, skip_bad: bool
+    ) -> None:
+        """`parsed` is a temporary file. Without `skip_bad`, a line that cannot be read raises `UnreadableRow`."""
+        self.layout = layout
+        self.size = path.stat().st_size
+        self.fates: Fates = Counter()
+        """The lines that begin no row."""
+        self.row_count = 0
+        self.databases: dict[tuple[str, str], str] = {}
+        """The path of each database and retention policy that has rows."""
+        self._path = path
+        self._parsed = parsed
+        self._fields = fields
+        self._paths = paths
+        self._skip_bad = skip_bad
+        self._has_nanoseconds = False
+        if layout.time_format and layout.time_format not in PRECISIONS:
+            raise ValueRefused(f"{layout.file}: is line protocol, so --time-format is one of s, ms, us, ns, {AUTO}")
+
+    def parse(self, precision: Precision, on_progress: Callable[[Progress], None]) -> None:
+        pieces = Pieces(self._path, self.size)
+        write_cells(self._parsed, self._all_cells(pieces, on_progress))
+        self.fates = pieces.fates
+        self.fates[Fate.CONTINUED] = pieces.line_count - self.row_count - self.fates.total()
+        # Files that are written for `influx -import` name their database, too, but may have any unit.
+        names_database = any(database for database, _ in self.databases)
+        is_export = pieces.has_export_title or (names_database and self._has_nanoseconds)
+        unit = self.layout.time_format or ("ns" if is_export else AUTO)
+        self.layout.time_format = unit
+        self.times = LineTimes(unit, precision, self._fields, lambda: read_cells(self._parsed), is_sure=is_export)
+
+    def batches(self) -> Iterator[Cells]:
+        """Yield all values, with times in nanoseconds."""
+        for cells in read_cells(self._parsed):
+            yield self._checked(self.times.in_nanoseconds(cells))
+
+    def report(self, origin: Origin, reasons: Mapping[int, str], on_bad: BadRow) -> None:
+        """Pass refused lines on with their text, which is read again for that."""
+        if not reasons or on_bad is ignore_row:
+            return
+        with self._path.open("rb") as file:
+            file.seek(origin.start)
+            data = file.read(origin.end - origin.start)
+        joined = joined_lines(data, may_continue=False) + b"\n"
+        starts = np.append(0, np.flatnonzero(np.frombuffer(data, np.uint8) == ord("\n")) + 1).tolist()
+        if max(reasons) - origin.lines_before > len(starts):
+            raise ValueRefused(f"{self.layout.file}: has changed during the import")
+        for line, reason in sorted(reasons.items()):
+            start = starts[line - origin.lines_before - 1]
+            on_bad(line, [data[start : joined.index(b"\n", start)].decode(errors="surrogateescape")], reason)
+
+    def _all_cells(self, pieces: Pieces, on_progress: Callable[[Progress], None]) -> Iterator[Cells]:
+        for piece in pieces:
+            origin = Origin(piece.start, piece.start + len(piece.data), piece.lines_before, self._database_of(piece))
+            is_cut_off = pieces.has_export_title and not piece.data.endswith(b"\n")
+            # The unit is known only at the end of the file. These arguments keep each timestamp as it is written.
+            for batch in parse(piece.data, "ns", _NO_TIME, Precision.NS):
+                self.row_count += batch.line_count
+                cells = self._cells_of(batch, origin)
+                if is_cut_off:
+                    cells = _without_cut_line(cells, piece)
+                self._has_nanoseconds |= int(cells.times.max(initial=0)) >= _ONLY_NANOSECONDS
+                yield self._checked(cells)
+            on_progress(Progress(origin.end, self.size))
+
+    def _cells_of(self, batch: Batch, origin: Origin) -> Cells:
+        row_of, fields, numbers = self._fields.take(origin.database, batch.rows)
+        own = batch.line_numbers
+        line_numbers = np.arange(own.start, own.stop) if isinstance(own, range) else np.array(own, np.int64)
+        lines = origin.lines_before + line_numbers[row_of]
+        times = batch.rows.times[row_of]
+        refused = dict.fromkeys(lines[times == _NO_TIME].tolist(), "has no time")
+        refused |= {origin.lines_before + line: reason for line, reason in batch.refused.items()}
+        return Cells(origin, lines, times, fields, numbers, batch.rows.texts, refused).where(times != _NO_TIME)
+
+    def _checked(self, cells: Cells) -> Cells:
+        if cells.refused and not self._skip_bad:
+            line = min(cells.refused)
+            raise UnreadableRow(f"{self.layout.file}, line {line}: {cells.refused[line]}")
+        return cells
+
+    def _database_of(self, piece: Piece) -> str:
+        context = piece.database, piece.policy or "autogen"
+        if context not in self.databases:
+            path = self._path_of(*context)
+            if path in self.databases.values():
+                remedy = "omit --prefix, or export them one by one"
+                raise ValueRefused(
+                    f"{self.layout.file}: has several databases or policies, which {path_text(path)} would mix; "
+                    f"{remedy if self.layout.prefix else 'export them one by one, and pass a --prefix for each'}"
+                )
+            self.databases[context] = path
+        return self.databases[context]
+
+    def _path_of(self, database: str, policy: str) -> str:
+        if prefix := stored_path(self.layout.prefix):
+            check_device(prefix)
+            return prefix
+        if not database:
+            raise PathIllegal(f"{self.layout.file}: is line protocol; pass its database, as in --prefix root.plant")
+        path, plain = (self._paths.database_path(database, name) for name in (policy, ""))
+        if database == _STATISTICS:
+            self.layout.notes.append(f"{path_text(path)} gets InfluxDB's statistics about itself")
+        elif path != plain:
+            self.layout.notes.append(
+                f"the retention policy '{shown(policy)}' goes to {path_text(path)}, but a collector that names no "
+                f"policy writes to {path_text(plain)}. If it is the default policy, export it alone, and pass "
+                f"--prefix {quoted(path_text(plain))}"
+            )
+        return path
+
+
+def _without_cut_line(cells: Cells, piece: Piece) -> Cells:
+    """Refuse the last line of an export if it lacks digits of its timestamp. It would be stored in the 1970s."""
+    line = piece.lines_before + piece.data.count(b"\n") + 1
+    is_cut = (cells.lines == line) & (cells.times < 10**18)
+    if not is_cut.any():
+        return cells
+    return replace(cells, refused=cells.refused | {line: "the export ends within this line"}).where(~is_cut)

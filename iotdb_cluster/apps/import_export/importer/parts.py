@@ -1,0 +1,75 @@
+"""What the checks, the loader and the comparison need from a file of any format: its rows, a few megabytes a time."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol, TypeAlias
+
+from iotdb_cluster.apps.import_export.importer.points import Points, no_points
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import Times
+
+Expired: TypeAlias = dict[str, tuple[int, int, int]]
+"""The rows that a time to live has refused, by the reason: their number, the first and the last time."""
+TimeFilter: TypeAlias = Callable[[Times], Mask]
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far a pass over the files is. `done` and `total` have the same unit; `total` is 0 if it is unknown.
+
+    `rows` and `points` are 0 until the import writes or compares.
+    """
+
+    done: int
+    total: int
+    rows: int = 0
+    points: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """The response of the cluster to a part."""
+
+    points: int
+    refused_rows: int = 0
+    """The number of rows that the plan has counted as stored, and that the cluster has refused wholly or in part."""
+    refused_points: Points = field(default_factory=no_points)
+    expired: Expired = field(default_factory=dict)
+
+
+class Part(Protocol):
+    """Consecutive rows, whose values have the types of their series."""
+
+    @property
+    def row_count(self) -> int: ...
+
+    @property
+    def done(self) -> int:
+        """How much of the file is read, in the unit of `Source.size`."""
+
+    def points(self, wanted: TimeFilter | None = None) -> Points:
+        """List the points, or those at some times. Those of one series are in file order."""
+
+    def write(self, session: Session, on_bad: BadRow) -> Written: ...
+
+
+class Source(Protocol):
+    """A file that can be read any number of times."""
+
+    @property
+    def size(self) -> int: ...
+
+    def parts(self, on_bad: BadRow) -> Iterator[Part]:
+        """Yield all rows in file order. Those that the plan has refused go to `on_bad`."""
+
+
+def all_parts(sources: Sequence[Source], on_bad: BadRow) -> Iterator[tuple[Part, int, int]]:
+    """Yield the parts of several files, each with how much is read then and how much there is."""
+    total = sum(source.size for source in sources)
+    before = 0
+    for source in sources:
+        for part in source.parts(on_bad):
+            yield part, before + part.done, total
+        before += source.size

@@ -1,0 +1,112 @@
+"""The points of all formats in one form, in which they are compared with each other and with the cluster."""
+
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times
+from iotdb_cluster.types.paths import series_path
+from iotdb_cluster.types.schema import DataType
+
+POINT = np.dtype(
+    [("device", "i4"), ("measurement", "i4"), ("time", "i8"), ("value", "i8"), ("rest_ns", "i4"), ("type", "i1")]
+)
+"""Devices and measurements are numbered by `Names`, and a value is a fingerprint of that `DataType`.
+
+`rest_ns` is what the cluster's unit has cut off the timestamp of a line, or else `OF_TABLE`.
+"""
+OF_TABLE = -1
+
+Points: TypeAlias = NDArray[Any]
+"""Records that have at least the fields of `POINT`."""
+
+BUCKET_POINTS = 500_000
+HASH_BITS = 22
+_BUCKETS_MAX = 4_096
+_GOLDEN = np.uint64(0x9E3779B97F4A7C15)
+
+
+class Names:
+    """Numbers the devices and the measurements of an import."""
+
+    def __init__(self) -> None:
+        self.texts: list[str] = []
+        self._numbers: dict[str, int] = {}
+
+    def number_of(self, name: str) -> int:
+        if name not in self._numbers:
+            self._numbers[name] = len(self.texts)
+            self.texts.append(name)
+        return self._numbers[name]
+
+    def numbers_of(self, names: Iterable[str]) -> NDArray[np.intp]:
+        return np.fromiter(map(self.number_of, names), np.intp)
+
+    def series_of(self, point: np.void) -> str:
+        return series_path(self.texts[point["device"]], self.texts[point["measurement"]])
+
+
+def no_points() -> Points:
+    return np.zeros(0, POINT)
+
+
+def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
+    """Give equal values equal numbers: the hash of bytes, the bits of a decimal as a DOUBLE, or the integer itself."""
+    if values.dtype.hasobject:
+        return np.fromiter(map(hash, values), np.int64, len(values))
+    if values.dtype.kind == "f":
+        return np.where(np.isnan(values), np.nan, values.astype(np.float64)).view(np.int64)
+    return values.astype(np.int64)
+
+
+def value_text(fingerprint: int, data_type: DataType) -> str:
+    """Show the number or the boolean that a fingerprint stands for."""
+    bits = np.int64(fingerprint)
+    return str((bits.view(np.float64) if data_type in DECIMALS else bits).astype(NATIVE[data_type])).lower()
+
+
+def hashed(times: Times) -> NDArray[np.intp]:
+    return ((times.astype(np.uint64) * _GOLDEN) >> np.uint64(64 - HASH_BITS)).astype(np.intp)
+
+
+def last_points(
+    batches: Iterable[Points],
+    count_max: int,
+    directory: Path,
+    on_replaced: Callable[[Points, Points], None] = lambda earlier, later: None,
+) -> Iterator[Points]:
+    """Yield the last point of each series and time. `on_replaced` gets the others, and the points that follow them.
+
+    Memory stays flat: at most `count_max` points are written into files by their hash, and each file is sorted alone.
+    """
+    buckets = min(_BUCKETS_MAX, count_max // BUCKET_POINTS + 1)
+    record = POINT
+    with tempfile.TemporaryDirectory(dir=directory) as temporary:
+        for batch in filter(len, batches):
+            record = batch.dtype
+            # Reducing each batch keeps a bucket small even if all rows have the same time.
+            points = _reduced(batch, on_replaced)
+            places = hashed(points["time"] + points["device"]) % buckets
+            order = np.argsort(places, kind="stable")
+            used, begins = np.unique(places[order], return_index=True)
+            for place, part in zip(used.tolist(), np.split(points.take(order), begins[1:]), strict=True):
+                with Path(temporary, str(place)).open("ab") as file:
+                    file.write(part.tobytes())
+        for path in sorted(Path(temporary).iterdir()):
+            yield _reduced(np.fromfile(path, record), on_replaced)
+
+
+def _reduced(points: Points, on_replaced: Callable[[Points, Points], None]) -> Points:
+    points = points.take(np.lexsort((points["time"], points["measurement"], points["device"])))
+    is_replaced: Mask = np.zeros(len(points), np.bool_)
+    is_replaced[:-1] = np.logical_and.reduce([np.diff(points[part]) == 0 for part in ("device", "measurement", "time")])
+    replaced = np.flatnonzero(is_replaced)
+    if not len(replaced):
+        return points
+    on_replaced(points.take(replaced), points.take(replaced + 1))
+    return points.compress(~is_replaced)

@@ -1,0 +1,137 @@
+"""The rows of a table as parts of an import."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
+from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
+from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps
+from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
+from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, fingerprints, no_points
+from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.arrow import TYPE_NAME
+from iotdb_cluster.errors import RowsRefused, StatusCode
+
+TIME, DEVICE = "\0time", "\0device"
+"""Names of columns in a table for the cluster. No series can have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class TablePart:
+    """A `Part` of a table."""
+
+    reader: Reader
+    rows: Rows
+    names: Names
+
+    @property
+    def row_count(self) -> int:
+        return len(self.rows.times)
+
+    @property
+    def done(self) -> int:
+        return self.rows.batch.done
+
+    def mark(self, overlaps: Overlaps) -> None:
+        """Tell `overlaps` the times of each device. A row has all of its series, so they need no times of their own."""
+        columns = self.reader.columns
+        is_used = np.bincount(self.rows.keys) > 0
+        used = np.flatnonzero(is_used).tolist()
+        if columns.devices:
+            devices = self.names.numbers_of(self.reader.keys[key].device for key in used)[:, None]
+        else:
+            devices = np.tile(self.names.numbers_of({column.device for column in columns.measured}), (len(used), 1))
+        keys = (is_used.cumsum() - 1)[self.rows.keys]
+        overlaps.take(self.rows.times, keys, devices, self.row_count * len(columns.measured))
+
+    def points(self, wanted: TimeFilter | None = None) -> Points:
+        rows = self.rows if wanted is None else self.rows.take(np.flatnonzero(wanted(self.rows.times)))
+        if not len(rows.times):
+            return no_points()
+        used, codes = np.unique(rows.keys, return_inverse=True)
+        keys = [self.reader.keys[key] for key in used.tolist()]
+        columns = [no_points()]
+        for values in rows.values:
+            is_valid = mask_of(values.array.is_valid())
+            devices = self.names.numbers_of(key.device or values.column.device for key in keys)
+            measurements = self.names.numbers_of(key.measurement or values.column.measurement for key in keys)
+            array = values.array.drop_null()
+            array = array.cast(pa.binary()) if pa.types.is_string(array.type) else array
+            points = np.empty(len(array), POINT)
+            points["device"] = devices[codes[is_valid]]
+            points["measurement"] = measurements[codes[is_valid]]
+            points["time"] = rows.times[is_valid]
+            points["value"] = fingerprints(array.to_numpy(zero_copy_only=False))
+            points["rest_ns"] = OF_TABLE
+            points["type"] = STORED_AS[values.type_name]
+            columns.append(points)
+        return np.concatenate(columns)
+
+    def write(self, session: Session, on_bad: BadRow) -> Written:
+        """Write the rows. Only a time to live may refuse some; any other error is raised."""
+        places_by_reason: dict[str, set[int]] = {}
+        refused_points = [no_points()]
+        count = 0
+        for rows, table in _tables(self.reader, self.rows):
+            try:
+                count += session.insert_table(table, device=DEVICE, time=TIME)
+            except RowsRefused as refused:
+                for row, error in refused.errors.items():
+                    if error.code != StatusCode.OUT_OF_TTL_ERROR:
+                        raise error from refused
+                    places_by_reason.setdefault(error.message, set()).add(int(rows.places[row]))
+                refused_points.append(replace(self, rows=rows.take(np.array(sorted(refused.errors)))).points())
+                count += sum(len(each.array) - each.array.null_count for each in rows.values) - len(refused_points[-1])
+        expired = {}
+        for reason, places in places_by_reason.items():
+            times = self.rows.times[np.isin(self.rows.places, list(places))]
+            expired[reason] = len(times), int(times.min()), int(times.max())
+        return Written(count, len(set().union(*places_by_reason.values())), np.concatenate(refused_points), expired)
+
+
+@dataclass(frozen=True, slots=True)
+class TableSource:
+    """A `Source` of the rows of a reader."""
+
+    reader: Reader
+    names: Names
+
+    @property
+    def size(self) -> int:
+        return self.reader.table.size
+
+    def parts(self, on_bad: BadRow) -> Iterator[TablePart]:
+        return (TablePart(self.reader, rows, self.names) for rows in self.reader.rows(on_bad))
+
+
+def _tables(reader: Reader, rows: Rows) -> Iterator[tuple[Rows, pa.Table]]:
+    """Divide rows into tables in which each measurement has one column, and each row one device."""
+    parts = [rows]
+    if reader.columns.series:
+        used, codes = np.unique(rows.keys, return_inverse=True)
+        names = np.unique([reader.keys[key].measurement for key in used.tolist()], return_inverse=True)[1][codes]
+        parts = list(map(rows.take, np.split(np.argsort(names, kind="stable"), np.cumsum(np.bincount(names))[:-1])))
+    for part in parts:
+        used, codes = np.unique(part.keys, return_inverse=True) if len(reader.keys) > 1 else (part.keys[:1], part.keys)
+        keys = [reader.keys[key] for key in used.tolist()]
+        seen: Counter[str] = Counter()
+        tables: dict[tuple[str, int], list[Values]] = {}
+        for each in part.values:
+            seen[each.column.series_of(keys[0])] += 1
+            tables.setdefault((each.column.device, seen[each.column.series_of(keys[0])]), []).append(each)
+        for (device, _), values in tables.items():
+            devices = pa.DictionaryArray.from_arrays(codes, [key.device or device for key in keys])
+            headings = [keys[0].measurement or each.column.measurement for each in values]
+            fields = [
+                pa.field(name, each.array.type, metadata={TYPE_NAME: each.type_name})
+                for name, each in zip(headings, values, strict=True)
+            ]
+            table = pa.table([each.array for each in values], schema=pa.schema(fields))
+            table = table.append_column(TIME, pa.array(part.times)).append_column(DEVICE, devices)
+            yield replace(part, values=values), table

@@ -1,0 +1,125 @@
+"""Compares the files of an import with the cluster, by the last value that they have for each point. It only reads."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import cached_property
+from time import time_ns
+
+import numpy as np
+
+from iotdb_cluster.apps.import_export.importer.importer import ImportJob
+from iotdb_cluster.apps.import_export.importer.layout import printable
+from iotdb_cluster.apps.import_export.importer.loader import BadRows
+from iotdb_cluster.apps.import_export.importer.parts import Progress, all_parts
+from iotdb_cluster.apps.import_export.importer.points import Points, last_points, no_points, value_text
+from iotdb_cluster.apps.import_export.importer.read_back import MISSING, are_equal, read_back
+from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.ttl_rules import expired_for
+
+BATCH_POINTS = 250_000
+EXAMPLES_MAX = 5
+"""So many missing points are shown, and as many different ones."""
+
+
+@dataclass(slots=True)
+class Verdict:
+    """Numbers of distinct points. Points that only the cluster has do not count."""
+
+    equal: int = 0
+    missing: int = 0
+    different: int = 0
+    expired: int = 0
+    """The cluster lacks these, too, but they are older than its time to live."""
+    examples: list[str] = field(default_factory=list)
+    bad: BadRows = field(default_factory=lambda: BadRows(None))
+    """The rows that an import would refuse before it sends them."""
+
+
+def verify(job: ImportJob, session: Session, on_progress: Callable[[Progress], None] = lambda at: None) -> Verdict:
+    """Compare the files of a job with the cluster, or raise its refusal."""
+    return _Comparison(job, session, on_progress).run()
+
+
+class _Comparison:
+    def __init__(self, job: ImportJob, session: Session, on_progress: Callable[[Progress], None]) -> None:
+        self._job = job
+        self._plan = job.accepted_plan()
+        self._session = session
+        self._on_progress = on_progress
+        self._verdict = Verdict()
+
+    def run(self) -> Verdict:
+        for pairs in last_points(self._pairs_that_may_repeat(), self._plan.overlaps.points_max, self._job.directory):
+            self._count(pairs)
+        return self._verdict
+
+    def _pairs_that_may_repeat(self) -> Iterator[Points]:
+        """Read all points back. Those that no later row can replace are counted at once."""
+        for points in self._batches():
+            pairs = read_back(self._session, points, self._plan.names)
+            may_repeat = self._plan.overlaps.are_marked(pairs["time"]) & bool(self._plan.repeats.points)
+            self._count(pairs.compress(~may_repeat))
+            yield pairs.compress(may_repeat)
+
+    def _batches(self) -> Iterator[Points]:
+        waiting = [no_points()]
+        rows = points = compared = 0
+        for part, done, total in all_parts(self._plan.sources, self._verdict.bad):
+            waiting.append(part.points())
+            rows += part.row_count
+            points += len(waiting[-1])
+            if points - compared >= BATCH_POINTS:
+                yield np.concatenate(waiting)
+                waiting = [no_points()]
+                compared = points
+            self._on_progress(Progress(done, total, rows, points))
+        yield np.concatenate(waiting)
+
+    def _count(self, pairs: Points) -> None:
+        verdict = self._verdict
+        unequal = pairs.compress(~are_equal(pairs))
+        verdict.equal += len(pairs) - len(unequal)
+        if not len(unequal):
+            return
+        different = unequal.compress(unequal["stored_type"] != MISSING)
+        absent = unequal.compress(unequal["stored_type"] == MISSING)
+        missing = absent.compress(~self._are_expired(absent))
+        verdict.examples += map(self._example_of, missing[: max(0, EXAMPLES_MAX - verdict.missing)])
+        verdict.examples += map(self._example_of, different[: max(0, EXAMPLES_MAX - verdict.different)])
+        verdict.missing += len(missing)
+        verdict.different += len(different)
+        verdict.expired += len(absent) - len(missing)
+
+    def _are_expired(self, points: Points) -> Mask:
+        precision = self._session.precision
+        now = precision.from_ns(time_ns())
+        limits = {
+            rule: LEAST_TIME if ttl_ms == FOR_EVER else max(LEAST_TIME, now - ttl_ms * precision.per_ms)
+            for rule, ttl_ms in self._ttl_rules.items()
+        }
+        devices, device_of = np.unique(points["device"], return_inverse=True)
+        of_devices = [expired_for(self._plan.names.texts[device], limits) for device in devices.tolist()]
+        is_expired: Mask = points["time"] < np.array(of_devices, np.int64)[device_of]
+        return is_expired
+
+    @cached_property
+    def _ttl_rules(self) -> dict[str, int]:
+        return SchemaLookup(self._session).ttl_rules()
+
+    def _example_of(self, pair: np.void) -> str:
+        where = printable(
+            f"{path_text(self._plan.names.series_of(pair))} at {self._plan.format_time(int(pair['time']))}"
+        )
+        if pair["stored_type"] == MISSING:
+            return f"{where}: missing"
+        if DataType.TEXT in (pair["type"], pair["stored_type"]):
+            return f"{where}: the cluster has another string"
+        own = value_text(pair["value"], DataType(pair["type"]))
+        stored = value_text(pair["stored"], DataType(pair["stored_type"]))
+        return f"{where}: {own} in the file, {stored} in the cluster"
