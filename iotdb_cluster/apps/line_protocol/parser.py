@@ -6,7 +6,7 @@ a batch are regular, `regular_lines` finds their parts instead, which is faster 
 """
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -134,10 +134,10 @@ def parse(
 
     `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
     A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused,
-    unless they belong to a recording. Pass `recordings` if the body is only a part of a file.
+    unless they belong to a recording. Without `recordings`, those of the body count.
     """
     if recent_ns is not None and recordings is None:
-        recordings = recordings_in(lambda: [body], precision, recent_ns)
+        recordings = _recordings_in(body, precision, recent_ns)
     rules = _TimeRules(precision, now_ns, cluster, recent_ns, recordings)
     at, number = 0, 1
     while at < len(body):
@@ -150,14 +150,13 @@ def parse(
         at, number = end, number + batch.line_count
 
 
-def recordings_in(bodies: Callable[[], Iterable[bytes]], precision: str, now_ns: int) -> Recordings:
-    """The bodies are parsed once more for this, but only if a time looks mistaken."""
+def _recordings_in(body: bytes, precision: str, now_ns: int) -> Recordings:
+    """The body is parsed once more for this, but only if a time looks mistaken."""
     unit_ns = PRECISIONS[precision]
 
     def read() -> Iterator[Lines]:
-        for body in bodies():
-            for batch in parse(body, precision, now_ns, Precision.NS):
-                yield batch.rows.devices, batch.rows.times // unit_ns
+        for batch in parse(body, precision, now_ns, Precision.NS):
+            yield batch.rows.devices, batch.rows.times // unit_ns
 
     return Recordings(read, unit_ns, now_ns)
 

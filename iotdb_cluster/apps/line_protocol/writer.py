@@ -11,7 +11,6 @@ import numpy as np
 
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
-from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.client.calls.row_calls import TagKeysChanged
 from iotdb_cluster.client.connections.statuses import is_transient
@@ -102,16 +101,7 @@ class LineWriter:
         self.paths = paths or DevicePaths()
         self._may_pass = may_pass
 
-    def write(
-        self,
-        session: Session,
-        database: str,
-        data: bytes,
-        precision: str = "ns",
-        policy: str = "",
-        *,
-        recordings: Recordings | None = None,
-    ) -> Outcome:
+    def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
         """Write whole lines. For each series and time, the last value counts.
 
         Raises `RequestError` if the user may write nowhere in the database, or if the lines should be sent again. That
@@ -122,7 +112,7 @@ class LineWriter:
         row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
-        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns, recordings=recordings):
+        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns):
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)
