@@ -97,7 +97,7 @@ def _device_text(device: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    return text.translate(str.maketrans(_ESCAPES))
+    return text.translate({ord(character): escape for character, escape in _ESCAPES.items()})
 
 
 def _time_cells(times: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -27,15 +27,15 @@ class CollectorPaths:
         check_device(own)
         return own if self._session is None or self._session.claim_tag_keys(path, (), 0).separatesPolicies else path
 
+    def propose(self, database: str, path: str, keys: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the tag keys that own the levels below a measurement's path. These do, unless others came first."""
+        return self._owners_in(database).setdefault((path, len(keys)), keys)
+
     def devices_of(self, database: str, head: Head) -> list[str]:
         """List the possible devices of a line, the best one first."""
-        if database not in self._owners:
-            stored = self._session.claim_tag_keys(database, (), 0).found if self._session else None
-            self._owners[database] = {(each.path, len(each.keys)): tuple(each.keys) for each in stored or ()}
-        owners = self._owners[database]
         if head.tag_keys and "," not in head.measurement:
-            owners.setdefault((f"{database}.{node_of(head.measurement)}", len(head.tag_keys)), head.tag_keys)
-        return DatabaseKeys(database, 0, owners).devices_of(head)
+            self.propose(database, f"{database}.{node_of(head.measurement)}", head.tag_keys)
+        return DatabaseKeys(database, 0, self._owners_in(database)).devices_of(head)
 
     def devices_of_fields(self, database: str, fields: Sequence[tuple[Head, str]]) -> Iterator[str]:
         """Yield the device of each field: the first one where its series lies neither above nor below another."""
@@ -52,6 +52,12 @@ class CollectorPaths:
             series.add(path)
             inner.update(_paths_above(path))
             yield device
+
+    def _owners_in(self, database: str) -> dict[tuple[str, int], tuple[str, ...]]:
+        if database not in self._owners:
+            stored = self._session.claim_tag_keys(database, (), 0).found if self._session else None
+            self._owners[database] = {(each.path, len(each.keys)): tuple(each.keys) for each in stored or ()}
+        return self._owners[database]
 
     def _stored_series(self, database: str, stems: Collection[str]) -> Iterator[str]:
         """Yield the series that may be in the way of these measurements."""

@@ -22,6 +22,7 @@ from iotdb_cluster.apps.import_export.importer.plausibility import (
 )
 from iotdb_cluster.apps.import_export.importer.points import Names, Points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
+from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
@@ -176,6 +177,7 @@ class _Planner:
             skip_bad = self._on_bad is not None
             self._line_files.append(LineFile(table, parsed, layout, self._fields, self._paths, skip_bad=skip_bad))
             return
+        propose_tag_keys(table, self._paths)
         sample = sample_of(table)
         find_times(layout, table, sample, zone)
         has_choice = layout.device_columns is None and not layout.series_column
@@ -208,6 +210,7 @@ class _Planner:
         for line_survey in plan.line_surveys:
             check_line_times(line_survey, options)
         self._job.units.check(plan.surveys, self._job.layouts)
+        check_tag_keys(plan.surveys, self._paths)
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)

@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, prin
 from iotdb_cluster.apps.import_export.importer.parts import Expired, Part, Progress, Written, all_parts
 from iotdb_cluster.apps.import_export.importer.points import Points, last_points
 from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
+from iotdb_cluster.apps.import_export.importer.restored_keys import store_tag_keys
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
@@ -120,6 +121,7 @@ def load(
     plan = job.accepted_plan()
     if state_file and state_file.state.points and not plan.types.existing:
         raise CommandRefused("this cluster has none of the series that the import has written; run it without --resume")
+    store_tag_keys(plan.surveys, session)
     with ExitStack() as opened:
         bad = BadRows(None if bad_rows is None else opened.enter_context(_created(bad_rows)))
         loader = _Loader(plan, session, bad, state_file, on_progress)

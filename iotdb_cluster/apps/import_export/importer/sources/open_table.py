@@ -19,6 +19,7 @@ from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_M
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
+from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
 from iotdb_cluster.apps.import_export.importer.sources.table import Table
 from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
@@ -47,7 +48,7 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
         table = ParquetTable(source)
         layout.guard = False
         _name_columns(layout, table.headings)
-        return table
+        return PublishedTable(table, layout) if is_published(table, layout) else table
     path = source.path
     if source.kind == WORKBOOK:
         path, layout.member = sheet_as_csv(source, "" if "zip" in source.archives else layout.member, spool)

@@ -21,6 +21,7 @@ from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batc
 from iotdb_cluster.client.encoding.time_texts import cast_in_zone
 from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_of
 from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.types.series_footer import DamagedFooter, SeriesFooter
 
 
 class ParquetTable:
@@ -33,18 +34,18 @@ class ParquetTable:
         self._source = source
         self._paths = _files_in(source) if source.path.is_dir() else [source.path]
         self.size = 0
+        self.footer = SeriesFooter()
         schemas = []
         for path in self._paths:
             with self._opened(path) as file:
                 self.size += file.metadata.num_rows
+                self.footer.add(SeriesFooter.of(file.metadata))
                 schemas.append(_schema_of(file, self._partition(path)))
         with self._refusing(source.path):
-            self._schema = pa.unify_schemas(schemas, promote_options="permissive") if schemas[1:] else schemas[0]
-        self.headings: list[str] = self._schema.names
-        self.declared = {place: kind for place, field in enumerate(self._schema) if (kind := _type_of(field))}
-
-    def is_filler(self, cells: Sequence[str]) -> bool:
-        return False
+            self.schema = pa.unify_schemas(schemas, promote_options="permissive") if schemas[1:] else schemas[0]
+        self.differing = _differing_columns(schemas)
+        self.headings: list[str] = self.schema.names
+        self.declared = {place: kind for place, field in enumerate(self.schema) if (kind := _type_of(field))}
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
         done = 0
@@ -56,9 +57,7 @@ class ParquetTable:
                         name: pa.repeat(pa.scalar(text, pa.string()), len(batch)) for name, text in partition.items()
                     }
                     found |= zip(batch.schema.names, batch.columns, strict=True)
-                    columns = [
-                        _plain(found.get(field.name, pa.nulls(len(batch))), field.type) for field in self._schema
-                    ]
+                    columns = [_plain(found.get(field.name, pa.nulls(len(batch))), field.type) for field in self.schema]
                     yield Batch(columns, done + len(batch), partial(_record, columns, done))
                     done += len(batch)
 
@@ -78,13 +77,15 @@ class ParquetTable:
             yield
         except ParquetLimitExceeded as error:
             raise ValueRefused(f"{name}: {error}; write it again with smaller rows or row groups") from error
-        except (pa.ArrowException, OSError, UnicodeError) as error:
+        except (pa.ArrowException, OSError, UnicodeError, DamagedFooter) as error:
             raise MalformedInput(
                 f"{name}: is not a Parquet file that can be read: {printable(str(error)[:200])}"
             ) from error
 
 
 def _files_in(source: Input) -> list[Path]:
+    if (source.path / ".published").is_dir():
+        raise ValueRefused(f"{source.name}: is a copy of publish; name its databases, as in {source.path / 'root.*'}")
     paths = []
     for path in source.path.rglob("*"):
         if path.is_file() and not is_hidden(path.relative_to(source.path).parts):
@@ -106,6 +107,15 @@ def _schema_of(file: Any, partition: dict[str, str | None]) -> pa.Schema:
     fields = [each.with_type(pa.timestamp("ns", "UTC")) if each.name in in_utc else each for each in file.schema_arrow]
     fields = [each.with_type(each.type.value_type) if pa.types.is_dictionary(each.type) else each for each in fields]
     return pa.schema([*fields, *[(key, pa.string()) for key in partition if key not in file.schema_arrow.names]])
+
+
+def _differing_columns(schemas: Sequence[pa.Schema]) -> set[str]:
+    """List the columns whose type or metadata is not the same in all files that have them."""
+    firsts: dict[str, pa.Field] = {}
+    fields = (field for schema in schemas for field in schema)
+    return {
+        field.name for field in fields if not field.equals(firsts.setdefault(field.name, field), check_metadata=True)
+    }
 
 
 def _is_number_as_text(kind: pa.DataType) -> bool:
