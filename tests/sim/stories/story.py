@@ -2,7 +2,7 @@
 
 from dataclasses import MISSING, dataclass, fields
 
-from tests.sim.stories import background, changes, faults, ordering, questions, recipes, twins, writes
+from tests.sim.stories import background, changes, faults, ordering, questions, recipes, rest, twins, writes
 from tests.sim.stories.dice import Dice
 from tests.sim.stories.meetings import WORK
 from tests.sim.stories.setup import Setup
@@ -161,4 +161,5 @@ def _ending(databases):
         *asked,
         questions.Results(),
         background.Restore(),
+        rest.ComeToRest(),
     ]

@@ -6,8 +6,9 @@
 import pytest
 
 from tests.sim.stories.background import Flush, MergeAll
-from tests.sim.stories.changes import Delete, DeleteSeries, Widen
+from tests.sim.stories.changes import Delete, DeleteSeries, SetTtl, Widen
 from tests.sim.stories.questions import Points, Tags
+from tests.sim.stories.rest import ComeToRest
 from tests.sim.stories.run import check
 from tests.sim.stories.setup import Setup
 from tests.sim.stories.twins import SwapWithTwin
@@ -77,4 +78,14 @@ def test_a_panel_sees_a_widening_although_other_devices_have_both_types():
         Write("root.a", ("f",), ("s INT64",), (12, 20)),
         Flush(),
         Widen("root.a.d.s", "INT64"),
+    )
+
+
+def test_a_node_comes_to_rest_while_a_ttl_advances_in_a_file():
+    check(
+        Setup(),
+        Write("root.a", ("d",), ("s INT32",), tuple(range(24))),
+        Flush(),
+        SetTtl("root.a", 1),
+        ComeToRest(),
     )
