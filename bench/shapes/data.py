@@ -38,6 +38,8 @@ class Shape:
     arrow_type: pa.DataType
     is_sparse: bool = False
     """True if each measurement has timestamps of its own."""
+    point_cells: int = 1
+    """About how many cells a point counts in a partition."""
 
     @property
     def path(self) -> str:
@@ -139,8 +141,8 @@ SHAPES = (
     Shape("fleet", 2_000, 10, MINUTE_MS, 1_440, 30, _decimals, pa.float64()),
     Shape("machine", 1, 20, MINUTE_MS, 365 * 1_440, 28_800, _decimals, pa.float64()),
     Shape("sparse", 1, 5_000, 10 * MINUTE_MS, 288, 36, _decimals, pa.float64(), is_sparse=True),
-    Shape("json", 1, 1, MINUTE_MS, 4 * 1_440, 240, _states, pa.string()),
-    Shape("waveforms", 4, 1, MINUTE_MS, 1_800, 90, _noise(16_384), pa.binary()),
-    Shape("pictures", 4, 1, 60 * MINUTE_MS, 28, 1, _noise(MIB), pa.binary()),
-    Shape("messages", 4, 1, 10_000, 10_050, 1_000, _messages, pa.string()),
+    Shape("json", 1, 1, MINUTE_MS, 4 * 1_440, 240, _states, pa.string(), point_cells=750),
+    Shape("waveforms", 4, 1, MINUTE_MS, 1_800, 90, _noise(16_384), pa.binary(), point_cells=512),
+    Shape("pictures", 4, 1, 60 * MINUTE_MS, 28, 1, _noise(MIB), pa.binary(), point_cells=32_768),
+    Shape("messages", 4, 1, 10_000, 10_050, 1_000, _messages, pa.string(), point_cells=80),
 )

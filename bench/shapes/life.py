@@ -19,6 +19,9 @@ from iotdb_cluster.errors import RequestError
 FLUSHED_SHARES = (0.625, 0.75, 0.875, 1)
 """The load is flushed after these parts. So even a short history fills the memory once, and is merged."""
 
+_WITHIN_HISTORY = "2014"
+_AFTER_HISTORY = "2025"
+
 
 class Cost(NamedTuple):
     memory_mb: float
@@ -31,7 +34,7 @@ class Life:
     """`costs` has the results by kind of work, and None for work that was refused."""
 
     def __init__(self, cluster: SmallCluster, other: SmallCluster, shape: Shape, steps: int, command_s: float) -> None:
-        """`other` receives the pipe and the restore. Commands that move all points are stopped after `command_s`."""
+        """`other` receives the pipe and the restore. They and some other work are stopped after `command_s`."""
         self._cluster = cluster
         self._other = other
         self._shape = shape
@@ -39,6 +42,7 @@ class Life:
         self._command_s = command_s
         self._watch = MemoryWatch(lambda: cluster.pids + other.pids)
         self._idle_mb = anonymous_mb(cluster.pids[0])
+        self._stopped: set[str] = set()
         self.costs: dict[str, Cost | None] = {}
 
     def play(self) -> None:
@@ -90,16 +94,23 @@ class Life:
         session = self._cluster.session
         select = f"SELECT last_value(**) INTO root.daily.::(::) FROM {DATABASE} GROUP BY(1d)"
 
-        def has_caught_up() -> bool:
+        ends_at_s = time.monotonic() + self._command_s
+
+        def computed_until() -> str:
             (row,) = session.query("SHOW CQS").to_arrow().to_pylist()
             if row["LastError"]:
                 raise RequestError(row["LastError"])
-            return (row["ComputedUntil"] or "") >= "2025"
+            return row["ComputedUntil"] or ""
+
+        def has_run_long_enough() -> bool:
+            return computed_until() >= (_AFTER_HISTORY if time.monotonic() < ends_at_s else _WITHIN_HISTORY)
 
         session.execute("CREATE DATABASE root.daily")
         with self._measured("continuous query"):
             session.execute(f"CREATE CQ daily BEGIN {select} END")
-            wait_for(has_caught_up, "the continuous query has caught up", LONGEST_S)
+            wait_for(has_run_long_enough, "the continuous query has results", LONGEST_S)
+            if computed_until() < _AFTER_HISTORY:
+                self._stopped.add("continuous query")
         session.execute("DROP CQ daily")
         session.execute("DELETE DATABASE root.daily")
 
@@ -159,6 +170,7 @@ class Life:
 
     def _run(self, cluster: SmallCluster, most_s: float, *words: str) -> None:
         in_node = f"{words[0]}, in the node"
+        in_command = f"{words[0]}, the command"
         ends_at_s = time.monotonic() + most_s
         peak_mb = 0.0
         cpu_s = 0.0
@@ -171,9 +183,9 @@ class Life:
             command.kill()
             if status:
                 raise RequestError(f"it has exited with status {status}")
-            self._note(f"{words[0]}, the command", Cost(peak_mb, None if status is None else cpu_s))
-        if status is None:
-            self.costs[in_node] = self.costs[in_node]._replace(cpu_s=None)
+            if status is None:
+                self._stopped |= {in_node, in_command}
+            self._note(in_command, Cost(peak_mb, cpu_s))
 
     def _note_jobs(self, *kinds: str) -> None:
         """A job includes its proof. A kind that has not run gets no figure."""
@@ -184,6 +196,8 @@ class Life:
                 self._note(kind, Cost(max(growths_mb), sum(job["cpu_s"] for job in jobs)))
 
     def _note(self, work: str, cost: Cost) -> None:
+        if work in self._stopped:
+            cost = cost._replace(cpu_s=None)
         self.costs[work] = cost
         spent = "stopped" if cost.cpu_s is None else f"{cost.cpu_s:.1f} CPU s"
         print(f"{self._shape.name}: {work}: {cost.memory_mb:.0f} MB, {spent}", file=sys.stderr, flush=True)

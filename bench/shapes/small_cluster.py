@@ -86,6 +86,7 @@ class SmallCluster(Cluster):
             "PYTHONPATH": str(self.source_directory),
             "IOTDB_NODE": self.address,
             "IOTDB_META": f"{node.ip}:{node.meta_port}",
+            "IOTDB_CLUSTER_SECRET": self.local.secret,
             "IOTDB_DIALECT": "current",
         }
         command = [sys.executable, "-m", "iotdb_cluster.cli.main", *words]

@@ -41,7 +41,7 @@ def shapes(run: Run) -> None:
 def _measure(run: Run, like: Cluster, shape: Shape, name: str, size: str) -> Mapping[str, Cost | None]:
     steps = SIZES[size] * run.scaled(shape.usual_steps, least=8)
     points = steps * shape.series
-    partition_cells = min(PARTITION_CELLS, round(PARTITION_SHARE * points))
+    partition_cells = min(PARTITION_CELLS, round(PARTITION_SHARE * points * shape.point_cells))
     with (
         SmallCluster(like, "measured", 1, partition_cells).running(records_jobs=True) as cluster,
         SmallCluster(like, "receiver", 1).running() as other,
