@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.replication.optional_jobs import OPTIONAL_WORK, OptionalJobs
 from iotdb_cluster.cluster.replication.peers import Peers
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.timeseries.jobs.optional_jobs import OPTIONAL_WORK, OptionalJobs
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.background_time import BackgroundTime, Work
 from iotdb_cluster.system.machine_memory import LargeQueries, Memory

@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from iotdb_cluster.cluster.replication.optional_jobs import OptionalJobs
 from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.server.node.summary_keeper import SummaryKeeper
 from iotdb_cluster.server.query.scan.summaries.builder import build_summary
 from iotdb_cluster.server.query.scan.summaries.upkeep import write_next_summary
-from iotdb_cluster.storage.timeseries.jobs.optional_jobs import OptionalJobs
 from iotdb_cluster.storage.timeseries.summaries.format import encode_summary
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.system.machine_memory import PLENTY

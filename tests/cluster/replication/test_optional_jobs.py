@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from iotdb_cluster.cluster.replication.optional_jobs import MEMORY_CHECK_MS, OptionalJobs
 from iotdb_cluster.errors import JobFailed
-from iotdb_cluster.storage.timeseries.jobs.optional_jobs import MEMORY_CHECK_MS, OptionalJobs
 from iotdb_cluster.system.background_time import Work
 from iotdb_cluster.system.machine_memory import PLENTY, Memory
 from tests.sim.disk import SimDisk, SimulatedCrash

@@ -7,12 +7,12 @@ from threading import Lock
 import structlog
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.errors import RequestError
-from iotdb_cluster.storage.timeseries.jobs.unfinished_jobs import (
+from iotdb_cluster.cluster.replication.unfinished_jobs import (
     UnfinishedJob,
     load_unfinished_jobs,
     save_unfinished_jobs,
 )
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJob, FailedJobs
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.system.background_time import Work
