@@ -577,6 +577,8 @@ struct ClaimedTagKeys {
 struct SchemaVersionAnswer {
   1: required rpc.TSStatus status
   2: optional i64 version
+  /** like the version, but series of other databases need not change it, and it may differ between nodes */
+  3: optional i64 ownVersion
 }
 
 struct DevicesAnswer {
@@ -593,6 +595,8 @@ struct ScanAnswer {
   3: optional binary page
   /** the page ended because of its size */
   4: optional bool isFull
+  /** the `ownVersion` of the page's database after the read, unless that needs another data group or node */
+  5: optional i64 ownVersion
 }
 
 struct CatalogAnswer {

@@ -1,6 +1,6 @@
 """The session of the product's own clients: the gateway, the PostgreSQL port, the MQTT subscriber and pipes."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
 import structlog
@@ -79,12 +79,19 @@ class InternalSession(Session):
 
     # -- calls ---------------------------------------------------------------------------------------------------------
 
-    def query_devices(self, scan: DeviceScan) -> Iterator[DeviceBlock]:
+    def query_devices(
+        self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
+    ) -> Iterator[DeviceBlock]:
         """The rows or partial aggregates of any number of distinct devices. Paths and names have their stored form.
 
         Until an upgrade to format 7 is finished, a scan that `has_clauses` raises `Unsupported` before its first block.
+        After each page, even an empty one, `note_version` gets the `own_schema_version` of its database, or None.
         """
-        return self._devices.query(scan)
+        return self._devices.query(scan, note_version)
+
+    def own_schema_version(self, pattern: str) -> int:
+        """Like `schema_version`, but other databases rarely change it, and it may differ between nodes."""
+        return self._devices.own_version(pattern)
 
     def may_maintain(self) -> bool:
         """True if the user may see and stop the queries of all users."""

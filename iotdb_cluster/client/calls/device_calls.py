@@ -50,6 +50,10 @@ class DeviceCalls:
     def schema_version(self, pattern: str) -> int:
         return int(self._call("schemaVersion", pattern).version)
 
+    def own_version(self, pattern: str) -> int:
+        answer = self._call("schemaVersion", pattern)
+        return int(answer.version if answer.ownVersion is None else answer.ownVersion)
+
     def devices(self, pattern: str) -> Devices:
         return decode_devices(self._call("listDevices", pattern).devices)
 
@@ -75,8 +79,13 @@ class DeviceCalls:
         )
         yield from _blocks(scan, self._scan_page)
 
-    def query(self, scan: DeviceScan) -> Iterator[DeviceBlock]:
-        return _blocks(scan, self._query_page)
+    def query(self, scan: DeviceScan, note_version: Callable[[int | None], None]) -> Iterator[DeviceBlock]:
+        def ask(request: DeviceScan) -> Any:
+            answer = self._query_page(request)
+            note_version(answer.ownVersion)
+            return answer
+
+        return _blocks(scan, ask)
 
     def _query_page(self, scan: DeviceScan) -> Any:
         try:

@@ -4,7 +4,7 @@ from iotdb_cluster.protocol.payloads.device_scans import decode_scan
 from iotdb_cluster.protocol.payloads.devices import encode_devices, encode_page
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.query.context import QueryTooLarge
-from iotdb_cluster.server.query.scan.device_kinds import list_devices, schema_version
+from iotdb_cluster.server.query.scan.device_kinds import list_devices, schema_versions, version_after_page
 from iotdb_cluster.server.query.scan.devices import ReadGrants, scan_devices
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_checks import check_scan
@@ -26,8 +26,8 @@ class DeviceService:
 
     async def schema_version(self, session_id: int, pattern: str, session: Session) -> structs.SchemaVersionAnswer:
         finder, grants = await self._begin(session)
-        version = await schema_version(finder, stored_path(pattern), grants)
-        return structs.SchemaVersionAnswer(status=status(), version=version)
+        versions = await schema_versions(finder, stored_path(pattern), grants)
+        return structs.SchemaVersionAnswer(status=status(), version=versions.common, ownVersion=versions.own)
 
     async def list_devices(self, session_id: int, pattern: str, session: Session) -> structs.DevicesAnswer:
         finder, grants = await self._begin(session)
@@ -54,6 +54,7 @@ class DeviceService:
             positions=scanned.positions[: len(scanned.page.counts)],
             page=encode_page(scanned.page),
             isFull=scanned.is_full,
+            ownVersion=await version_after_page(finder, scan.devices[0], grants),
         )
 
     async def _begin(

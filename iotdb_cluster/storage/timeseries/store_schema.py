@@ -99,6 +99,11 @@ class StoreSchema:
         with self._state.lock:
             return self._state.schema.change_count
 
+    def version_of(self, database: str) -> int:
+        """Return a `version` at which a database had its present series. Other databases do not change it."""
+        with self._state.lock:
+            return self._state.schema.unchanged_since(database)
+
     @property
     def identity(self) -> object:
         """Another object after each change of a series, also of its properties."""

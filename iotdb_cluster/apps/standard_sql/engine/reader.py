@@ -44,7 +44,7 @@ class NodeReader:
     def schema_version(self, database: str) -> int:
         """A number that changes with the result of `devices`."""
         with self._request():
-            return self._session.schema_version(f"{database}.**")
+            return self._session.own_schema_version(f"{database}.**")
 
     def devices(self, database: str) -> list[Device]:
         with self._request():
@@ -69,13 +69,16 @@ class NodeReader:
         if not request.devices or request.first > request.last:
             return
         with self._request():
-            blocks = self._session.query_devices(request)
+            blocks = self._session.query_devices(request, self._note_version)
         while True:
             with self._request():
                 block = next(blocks, None)
             if block is None:
                 return
             yield block
+
+    def _note_version(self, version: int | None) -> None:
+        self.version_of_last_page = version
 
     @contextmanager
     def _request(self) -> Iterator[None]:

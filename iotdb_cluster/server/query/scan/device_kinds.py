@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
 from hashlib import blake2b
+from typing import NamedTuple
 
 import numpy as np
 
@@ -12,16 +13,25 @@ from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.scan.devices import Readable, ReadGrants
 from iotdb_cluster.server.query.scan.listings import ListingReader
 from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, parse_pattern
-from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
+from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met, owner_of
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.schema import Measurement
 
 _VERSION_BYTES = 7
 """So the version is a positive i64."""
+
+
+class SchemaVersions(NamedTuple):
+    """Hashes of what `list_devices` depends on, except aliases."""
+
+    common: int
+    """It is equal on all nodes. The series of other databases in the same data groups count, too."""
+    own: int
+    """Those series count only in the groups of other nodes. So it changes less often, and may differ between nodes."""
 
 
 async def list_devices(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> Devices:
@@ -54,20 +64,39 @@ def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Lis
     return Devices(tuple(numbers), tuple(kinds), np.fromiter(numbers.values(), np.int32, len(numbers)))
 
 
-async def schema_version(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> int:
-    """A hash of what `list_devices` depends on, except aliases. Other series of the same data groups count, too."""
+async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> SchemaVersions:
     wide = Pattern.of_statement(pattern).wide
 
-    async def attempt() -> int:
+    async def attempt() -> SchemaVersions:
         await finder.sync_meta()
         routes = await finder.fresh_routes(Lookup((wide,)))
         state, groups = routes.state, sorted(routes.slots)
         versions = await gather([_version_of_group(finder, routes, group) for group in groups])
         databases = [(path, state.generation_of(path)) for path in databases_met(state, parse_pattern(wide))]
-        facts = databases, groups, versions, state.tag_keys.version, None if grants is None else sorted(grants.places)
-        return int.from_bytes(blake2b(repr(facts).encode(), digest_size=_VERSION_BYTES).digest())
+        own_versions = [
+            version if member is None else member.store.schema.version_of(path)
+            for member, version in zip(map(finder.members.find, groups), versions, strict=True)
+            for path, _ in databases
+        ]
+
+        def hash_with(numbers: Sequence[int]) -> int:
+            places = None if grants is None else sorted(grants.places)
+            facts = databases, groups, numbers, state.tag_keys.version, places
+            return int.from_bytes(blake2b(repr(facts).encode(), digest_size=_VERSION_BYTES).digest())
+
+        return SchemaVersions(hash_with(versions), hash_with(own_versions))
 
     return await finder.retry_while_moving(attempt)
+
+
+async def version_after_page(finder: RouteFinder, device: str, grants: ReadGrants | None) -> int | None:
+    """Return the own version of the database of a device that was just read. None if that would need a request."""
+    state = finder.node.cluster.ready_state()
+    database = state.database_of(device)
+    group = owner_of(state, device)
+    if database is None or group is None or state.slot_map.is_spread(database) or finder.members.find(group) is None:
+        return None
+    return (await schema_versions(finder, database + BELOW, grants)).own
 
 
 async def local_schema_stamp(finder: RouteFinder, patterns: Sequence[str]) -> object | None:

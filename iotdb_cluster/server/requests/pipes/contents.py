@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.server.query.scan.device_kinds import schema_version
+from iotdb_cluster.server.query.scan.device_kinds import schema_versions
 from iotdb_cluster.server.query.scan.devices import PAGE_CELLS, DeviceCursor
 from iotdb_cluster.server.requests.pipes.call import PipeCall
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
@@ -76,7 +76,7 @@ async def schema_of(call: PipeCall, database: Database) -> PipeSchema:
 async def columns_of(call: PipeCall, database: Database) -> Columns:
     """The series of a database. They are listed again only after a change."""
     known_columns = call.node.caches.of(_ColumnsCache)
-    version = await schema_version(call.catalog.finder, database.path + BELOW, None)
+    version = (await schema_versions(call.catalog.finder, database.path + BELOW, None)).common
     known = known_columns.get(database)
     if known is None or known.version != version:
         devices = (await schema_of(call, database)).devices

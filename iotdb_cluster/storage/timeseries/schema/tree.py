@@ -236,6 +236,8 @@ class SchemaTree:
 
         Take the cache before a check begins. Then the result of a check that overlaps with a change is not kept.
         """
+        self._unchanged_since: dict[str, int] = {}
+        """For some databases, a `change_count` after which none of their series was created, widened or deleted."""
         self.branches: dict[str, Branch] = {}
         self.watched: dict[str, frozenset[str]] = {}
         """By device, the measurements that are watched for integers that DOUBLE would round."""
@@ -271,6 +273,15 @@ class SchemaTree:
         created = self.next_created - 1
         deleted = created - self.series_count
         return created + deleted
+
+    def unchanged_since(self, database: str) -> int:
+        """Return a `change_count` at which a database had its present series. The caller holds the store's lock.
+
+        The result stays the same while only other databases change. Another replica may have another one.
+        """
+        if database not in self.databases:
+            return self.change_count
+        return self._unchanged_since.setdefault(database, self.change_count)
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
         """The series of some devices. For any thread, without a lock."""
@@ -419,6 +430,7 @@ class SchemaTree:
             branch.size_bytes += grown_bytes
             child = parent
         self.next_created = max(self.next_created, first + len(measurements))
+        self._unchanged_since.pop(database, None)
         self._end_change()
 
     def _note_growth(self, device: Device, template: Template, created: Sequence[int]) -> int:
@@ -453,6 +465,7 @@ class SchemaTree:
         before = here.template.measurements[series.name]
         if before.data_type is not series.data_type:
             self.next_created += 1  # No series gets this number, but caches of types depend on `change_count`.
+            self._unchanged_since.pop(here.database, None)
         self._replace(here, series)
         self._note_widening(device, [before], [series])
         self._end_change()
@@ -526,6 +539,7 @@ class SchemaTree:
         else:
             self._forget_widening(device, [wanted])
             device.remove(self._templates, wanted)
+        self._unchanged_since.pop(device.database, None)
         removal.series += len(created) - len(device.created)
         removal.size_bytes -= self._note_growth(device, template, created)
 
@@ -533,6 +547,7 @@ class SchemaTree:
         """Remove a database with its devices."""
         self.remove_series(Pattern.parse(path))
         del self.databases[path]
+        self._unchanged_since.pop(path, None)
         self._end_change()
 
     def has_match(self, pattern: Pattern) -> bool:

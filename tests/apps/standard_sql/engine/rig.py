@@ -48,8 +48,8 @@ class Database:
         query_devices = self.session.query_devices
         blocks = []
 
-        def recorded(request):
-            for block in query_devices(request):
+        def recorded(*arguments):
+            for block in query_devices(*arguments):
                 blocks.append(block)
                 yield block
 
