@@ -119,9 +119,12 @@ def test_dropping_keys_needs_a_right_on_the_whole_database_and_warns(server):
         with pytest.raises(RequestError, match="No permissions"):
             session.execute("DROP UNUSED TAG KEYS root.**")
         session.execute(DROP_KEYS)
-        assert "the tag keys of 1 measurement stay, because series still use them" in session.warning
+        assert "the tag keys of 1 line protocol measurement stay, because series still use them" in session.warning
         session.execute(DELETE)
         session.execute(DROP_KEYS)
-        assert all(word in session.warning for word in ("1 measurement were dropped", "results", "grants", "backups"))
+        assert all(
+            word in session.warning
+            for word in ("1 line protocol measurement were dropped", "results", "grants", "backups")
+        )
         session.execute(DROP_KEYS)
-        assert "root.a.** matches no measurement with tag keys" in session.warning
+        assert "root.a.** matches no line protocol measurement with tag keys" in session.warning

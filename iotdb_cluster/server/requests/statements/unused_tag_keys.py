@@ -59,14 +59,14 @@ def _matching_entries(update: UpdateContext, tag_keys: TagKeys, patterns: Sequen
         pattern = Pattern.of_statement(text.removesuffix(BELOW), matches_below=True)
         matches = [(path, keys) for path, keys in tag_keys.below(ROOT) if pattern.matches(path)]
         if not matches:
-            update.warn_of_unmatched([text], "measurement with tag keys")
+            update.warn_of_unmatched([text], "line protocol measurement with tag keys")
         entries.update(matches)
     return sorted(entries)
 
 
 def _warn(update: UpdateContext, paths: set[str], outcome: str) -> None:
     if paths:
-        update.warn(f"the tag keys of {counted(len(paths), 'measurement')} {outcome}")
+        update.warn(f"the tag keys of {counted(len(paths), 'line protocol measurement')} {outcome}")
 
 
 async def _free(update: UpdateContext, parent: str, entries: Sequence[PathKeys]) -> list[str]:
