@@ -185,7 +185,7 @@ service RaftService {
   PullSchemaResp pullTimeSeriesSchema(1: PullSchemaRequest request)
 
   /**
-   * Up to `length` bytes of a file, at most 4 MiB; empty after its end. The header is ignored.
+   * Up to `length` bytes of a file, at most 4 MB; empty after its end. The header is ignored.
    * filePath must come from a recent snapshot of this node. No other file can be read.
    */
   binary readFile(1: string filePath, 2: i64 offset, 3: i32 length, 4: Node header)

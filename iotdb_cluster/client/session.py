@@ -339,7 +339,7 @@ class Session:
 
         `device` is the column with the device of each row: a name below `prefix`, or a whole path if there is no
         prefix. The other columns are as for `insert_tablet`. The table may be of any length. It is sent in parts of at
-        most 8 MiB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
+        most 8 MB and `rows_max` rows; after each, `on_progress` gets the number of rows that are done.
 
         Numbers are converted to the type of their series if they fit. Unknown series are created with the types of the
         columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at

@@ -57,5 +57,5 @@ def test_only_a_single_object_is_limited_in_its_values(read, monkeypatch):
     monkeypatch.setattr(json_rows, "VALUES_MAX", 50)
     rows = [{"time": at, "x": 1} for at in steps(A, 40)]
     assert steps(A, 40) == read(json.dumps(rows)).times
-    with pytest.raises(RequestError, match="is not a JSON object of at most 16 MiB and 50 values"):
+    with pytest.raises(RequestError, match="is not a JSON object of at most 16 MB and 50 values"):
         read(json.dumps({"rows": rows}))

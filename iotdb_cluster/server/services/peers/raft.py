@@ -324,7 +324,7 @@ class RaftService:
         self, path: str, offset: int, length: int, header: structs.Node | None, caller: Caller
     ) -> bytes:
         if offset < 0 or not 0 <= length <= READ_FILE_MAX_BYTES:
-            raise PathIllegal(f"offset {offset}, length {length}: neither is negative, a length is at most 4 MiB")
+            raise PathIllegal(f"offset {offset}, length {length}: neither is negative, a length is at most 4 MB")
         return self._parts.offered_files.read(path, offset, length)
 
     # -- extension: introduction and reports ---------------------------------------------------------------------------

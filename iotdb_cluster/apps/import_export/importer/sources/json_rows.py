@@ -194,7 +194,7 @@ def _outermost_objects(name: str, path: Path) -> Iterator[object]:
                     raise MalformedInput(f"{name}, line {line}: is not a JSON object: '{shown(text)}'") from error
                 if len(text) > RECORD_MAX_BYTES or sum(map(text.count, ",[{")) > VALUES_MAX:
                     raise MalformedInput(
-                        f"{name}, line {line}: is not a JSON object of at most {RECORD_MAX_BYTES // 2**20} MiB and "
+                        f"{name}, line {line}: is not a JSON object of at most {RECORD_MAX_BYTES // 2**20} MB and "
                         f"{VALUES_MAX:,} values: '{shown(text)}'. A list of rows without an object around it may "
                         "have any size"
                     ) from error
