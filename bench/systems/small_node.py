@@ -1,7 +1,7 @@
-"""Runs a node that orders the history of twenty series as any other node orders that of thousands.
+"""Runs a node that orders the history of twenty series as any other node orders that of 5,000.
 
-Its partitions have fewer cells, so they last about as long as a plant's. Its tiles and their row groups are the usual
-ones. It also waits for nothing before its background work, so its times mean nothing.
+Its partitions have fewer cells, in the same proportion. So they last as long as that plant's, and so do the row groups
+of its tiles. It also waits for nothing before its background work, so its times mean nothing.
 """
 
 import runpy
@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 
-PARTITION_CELLS = StoreSettings().partition_cells // 64
+PARTITION_CELLS = StoreSettings().partition_cells // 256
 
 if __name__ == "__main__":
     small_settings = partial(StoreSettings, partition_cells=PARTITION_CELLS)
