@@ -98,6 +98,15 @@ def test_a_sweep_frees_the_room_that_a_lifted_ttl_has_left():
     assert 20 * 16 == rows_written(bench, ExpirePlan("root.sg", LEAST_TIME), sweeps=True)
 
 
+def test_a_stray_old_point_misleads_the_estimate_of_expired_rows_only_once():
+    """The estimate takes rows to be evenly spread. So half of this file seems to be gone, although it is one row."""
+    bench = plant(0, 1)
+    write_rows(bench, "d00", [0, *range(1_000 * DAY, 1_000 * DAY + 50)])
+    bench.flush()
+    assert 50 == rows_written(bench, expiry_of_devices(500), sweeps=True)
+    assert 0 == rows_written(bench, expiry_of_devices(900), sweeps=True)
+
+
 # -- late rows and imports
 
 

@@ -25,12 +25,13 @@ class DeletedRows(NamedTuple):
 
     rows: float = 0
     expired: float = 0
-    """The rows that a deletion of the oldest points of all devices removes, as a time to live does."""
+    """The rows that an advancing TTL has removed, or a deletion of the oldest points of all devices."""
     final: float = 0
     """The rows of all deletions but those that remove the oldest points. The next such deletion will remove more."""
     greatest: float = 0
     """The rows of the largest deletion."""
     deletions: int = 0
+    """Their number, without those of TTLs."""
     released: float = 0
     """The rows of buckets that have moved to another group."""
 
