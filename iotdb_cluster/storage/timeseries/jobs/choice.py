@@ -72,6 +72,8 @@ class Chooser:
         self._least_sweep_bytes = settings.least_sweep_bytes
         self._stopped_rewrites = 0
         self._flushes_until_rewrite = 0
+        self._has_merged_last = False
+        """A split goes next then. An import always leaves something to merge, and would hold a move up."""
         self._folds = FoldPolicy()
         self._is_sweep_new = False
         self._cached_index = cached_index
@@ -89,7 +91,7 @@ class Chooser:
         *,
         may_fold: bool,
     ) -> Choice | Survey | None:
-        """First choice is the longest merge, then a split, then the rewrite that has waited longest, then any fold."""
+        """Choose the longest merge and a split in turn, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
         found = self._urgent_work(databases, settings, most_bytes, splits)
@@ -127,7 +129,9 @@ class Chooser:
         more = _defer(databases, idle)
         best = max(merges, key=lambda choice: choice.flushes, default=None)
         rewrite = min(rewrites, key=lambda choice: min(file.clean for file in choice.files), default=None)
-        return best or next_split(databases, splits, most_bytes) or rewrite or next(iter(surveys), more)
+        split = next_split(databases, splits, most_bytes) if best is None or self._has_merged_last else None
+        self._has_merged_last = split is None and best is not None
+        return split or best or rewrite or next(iter(surveys), more)
 
     def _next_of_round(
         self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float
