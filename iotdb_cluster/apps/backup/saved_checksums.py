@@ -9,7 +9,7 @@ from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.history.checksums import _affected_in
+from iotdb_cluster.storage.timeseries.history.checksums import affected_in
 from iotdb_cluster.storage.timeseries.history.periods import Period
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.visible_files import Selection, VisibleFiles
@@ -88,7 +88,7 @@ def _newly_deleted(saved: Period, wanted: Period, files: list[Indexed]) -> Selec
     key = saved.key(b"")
     further = [each for each in wanted.deletions if each not in saved.deletions]
     effective = [each for each in further if replace(saved, deletions=(*saved.deletions, each)).key(b"") != key]
-    return _affected_in(replace(wanted, deletions=tuple(effective)), files)
+    return affected_in(replace(wanted, deletions=tuple(effective)), files)
 
 
 def _typed_series(widened: WidenedSeries) -> set[tuple[str, ColumnKey]]:

@@ -109,6 +109,15 @@ def test_an_old_deletion_is_applied_only_if_it_has_run_again(plant):
     assert 0 == plant.back_up()
 
 
+def test_an_earlier_generation_still_has_a_deleted_series_and_its_restore_can_be_backed_up(plant):
+    plant.load()
+    plant.server.sql("DELETE TIMESERIES root.a.pump1.v")
+    assert 0 == saved_tiles(plant.server, plant.dest)
+    plant.server.sql("DROP DATABASE root.a")
+    plant.server.run("restore", plant.dest, "--at", 1)
+    plant.back_up()
+
+
 def test_only_the_deleted_series_is_decoded(plant, monkeypatch):
     plant.load()
     plant.drop("pump1")

@@ -123,7 +123,7 @@ class PeriodChecksums:
         whole = replace(period, deletions=())
         before = self.known(whole)
         if before is not None:
-            affected = _affected_in(period, files)
+            affected = affected_in(period, files)
             if _SMALL_SHARE * affected.series < everything.series:
                 hidden = self._sum(whole, files, affected, check_stop) - self._sum(period, files, affected, check_stop)
                 return before - hidden
@@ -160,7 +160,7 @@ def _keys_in(files: Sequence[Indexed]) -> set[ColumnKey]:
     return {key for _, index in files for key in index.keys}
 
 
-def _affected_in(period: Period, files: Sequence[Indexed]) -> Selection:
+def affected_in(period: Period, files: Sequence[Indexed]) -> Selection:
     """A selection with all series that the deletions of a period may affect."""
     devices: set[str] = set()
     names: set[str] = set()
