@@ -28,14 +28,14 @@ def commands(run: Run) -> None:
 
 def _cpu_ms(source_directory: Path, command: str) -> float:
     words = [sys.executable, "-m", "iotdb_cluster.cli.main", *command.split()]
-    before_s = _children_cpu_s()
+    before_s = children_cpu_s()
     ended = subprocess.run(words, cwd=source_directory, capture_output=True, text=True, check=True)
     if not ended.stdout.startswith("Usage:"):
         raise AssertionError(f"{command} has printed {ended.stdout!r}")
-    return 1000 * (_children_cpu_s() - before_s)
+    return 1000 * (children_cpu_s() - before_s)
 
 
-def _children_cpu_s() -> float:
+def children_cpu_s() -> float:
     """Only children that have ended count, so the running nodes do not."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
