@@ -187,7 +187,7 @@ def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
 
 def _are_heads(texts: Sequence[str]) -> bool:
     try:
-        return all(map(_HEADS.get, texts)) or all(map(head_of, texts))
+        return all(map(_HEADS.get, texts)) or all(map(head_of, set(texts)))
     except LineRefused:
         return False
 

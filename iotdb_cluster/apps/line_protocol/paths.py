@@ -8,7 +8,7 @@ stores the owners, so all gateways choose the same paths.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, repeat
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 import numpy as np
 import structlog
@@ -109,12 +109,10 @@ class DevicePaths:
         if _have_tags(heads):
             # Another client may have dropped the database, and the owners with it.
             database = self._refreshed(session, database, ())
-        devices = list(map(self._devices.get, zip(repeat(database.stamp), heads)))
-        if all(devices):
-            return cast(list[str], devices), {}
-        new = {text: head_of(text) for text, device in zip(heads, devices, strict=True) if not device}
+        cached = {text: self._devices.get((database.stamp, text)) for text in dict.fromkeys(heads)}
+        new = {text: head_of(text) for text, device in cached.items() if not device}
         database, unclaimed = self._claimed(session, database, new.values())
-        found: dict[str, str] = {}
+        found = {text: device or "" for text, device in cached.items()}
         errors: dict[str, RequestError] = {}
         for text, head in new.items():
             try:
@@ -126,7 +124,7 @@ class DevicePaths:
                     found[text] = self._devices.put((database.stamp, text), device, size)
             except RequestError as error:
                 errors[text] = error
-        return [device or found.get(head, "") for head, device in zip(heads, devices, strict=True)], errors
+        return list(map(found.__getitem__, heads)), errors
 
     def turns_of(self, devices: Sequence[str]) -> list[Positions]:
         """The rows of each call, for rows whose devices may be new.
@@ -134,7 +132,7 @@ class DevicePaths:
         If a field has the path of a device, the earlier line keeps that path. But a node creates the series of a block
         from the top down. So a device that comes before one above it is written first.
         """
-        first_rows = {device: row for row, device in reversed(list(enumerate(devices)))}
+        first_rows = dict(zip(reversed(devices), reversed(range(len(devices))), strict=True))
         early: set[str] = set()
         for device, row in first_rows.items():
             above = device
