@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from iotdb_cluster.apps.import_export.importer.importer import open_import
-from iotdb_cluster.apps.import_export.importer.layout import FORMS, ImportOptions, parse_types
+from iotdb_cluster.apps.import_export.importer.layout import IMPORT_FORMS, ImportOptions, parse_types
 from iotdb_cluster.apps.import_export.importer.loader import ImportResult, StateFile, load, state_path
 from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
 from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
@@ -59,7 +59,9 @@ def import_(
     skip_lines: Annotated[str, _option("LINES", "A number of lines at the top, or ranges as in 3-4,90-.")] = "",
     skip_column: Annotated[Texts, _option("COLUMN", "Leave a column out; repeatable.")] = None,
     member: Annotated[str, _option("NAME", "A sheet, files in a zip, or a list in JSON.", "--sheet", "--member")] = "",
-    form: Annotated[str, _option("|".join(FORMS), "CSV of IoTDB 0.10's tool (tool) or of later ones (iotdb).")] = "",
+    form: Annotated[
+        str, _option("|".join(IMPORT_FORMS), "CSV of IoTDB 0.10 (tool), of later ones, or of InfluxDB.")
+    ] = "",
     guard: Annotated[bool, typer.Option(help="Read '=1+1 as =1+1, the counterpart of export's guard.")] = True,
     keep_last: Annotated[
         bool, typer.Option("--keep-last", help="Let rows of the same time overwrite each other.")

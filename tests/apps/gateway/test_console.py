@@ -934,3 +934,17 @@ def test_a_file_is_previewed_corrected_and_imported(
     with page.expect_download() as download:
         page.get_by_role("button", name="Download CSV").click()
     assert "'=1+1" in download.value.path().read_text()
+
+
+def test_an_import_shows_its_doubts_and_what_becomes_of_each_line(visit, http, database, tmp_path):
+    file = tmp_path / f"{database}.csv"
+    rows = "".join(f"{1_700_000_000 + n},{n % 2},20.5\n" for n in range(6))
+    file.write_text(f"time,sensor_id,value\n{rows}# end\n")
+    page = visit(http, "/#import")
+    page.locator("input[type=file]").set_input_files(file)
+    expect(page.get_by_role("alert")).to_contain_text("take turns")
+    page.get_by_role("button", name="No device column").click()
+    expect(page.locator(".preview")).to_contain_text("8 lines: 6 to store, 0 refused, 2 skipped (1 header, 1 comment)")
+    page.get_by_label("Store below").fill(f"root.{database}.tank")
+    page.get_by_role("button", name="Import", exact=True).click()
+    expect(page.locator(".message")).to_contain_text("8 lines: 6 stored, 0 refused")

@@ -58,10 +58,12 @@ def test_the_cells_of_a_column_decide_its_type(read, cells, kind, values):
 def test_a_type_follows_from_the_whole_file(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
     store = read(
-        table(late=[*["1"] * 60, "1.5"], odd=[*["1.5"] * 57, "a", "b", "c", "d"], unit=[*["1.5 V"] * 60, "2.5"])
+        table(
+            late=[*["1"] * 60, "1.5"], odd=[*["1.5"] * 35, *"abcdefghijklmnopqrstuvwxyz"], unit=[*["1.5 V"] * 60, "2.5"]
+        )
     )
     assert {"late": "DOUBLE", "odd": "TEXT", "unit": "TEXT"} == store.types
-    assert "'odd' is TEXT because of strings such as 'a' in line 59" in store.notes
+    assert "'odd' is TEXT because of strings such as 'a' in line 37" in store.notes
     assert "'unit' is TEXT because of its different units: V and none" in store.notes
 
 
@@ -78,6 +80,7 @@ def test_a_mark_for_no_value_is_a_gap_among_numbers(read, mark):
         ["true", "MM", "false"],
         ["5 V", " MM"],
         ["1", "2", "MM", "3", "<0.5"],
+        ["1.5"] * 57 + ["MM", "b", "c", "d"],
     ],
 )
 def test_a_word_that_would_make_text_of_values_is_refused(read, monkeypatch, cells):

@@ -16,6 +16,7 @@ const MAIN = {
 const MORE = {
   separator: { label: "Separator", choices: { ",": "comma", ";": "semicolon", "\t": "tab", " ": "space", "|": "bar" } },
   encoding: { label: "Encoding", offers: { "utf-8": "", "utf-16": "", cp1252: "Windows, western", cp1250: "Windows, central", shift_jis: "", gb18030: "" } },
+  form: { label: "Form of CSV", choices: { plain: "usual", influx: "InfluxDB", iotdb: "IoTDB", tool: "IoTDB 0.10" } },
   header_line: { label: "Header line", type: "number", read: Number },
   skip_lines: { label: "Skip lines", example: "2, or 3-4,90-" },
   names: { label: "Column names", example: "time, level, state", read: list },
@@ -152,7 +153,9 @@ export class LayoutForm {
     }];
   }
 
-  columnAction(flag, value = "") {
+  columnAction(flag, given) {
+    if (flag === "device-column" && given === "") return ["No device column", () => { this.options.device_columns = []; this.onChange(); }];
+    const value = given ?? "";
     const [, name, role] = flag === "types" ? /^(?:(.*)=(\w+))?/s.exec(value) : [null, value, ROLE_OF_FLAG[flag]];
     const at = this.layout?.headings.findIndex((_, place) => name === this.nameOf(place) || name === this.numberOf(place)) ?? -1;
     const select = () => this.columns.querySelectorAll("select")[Math.max(0, at)];

@@ -27,8 +27,9 @@ WHOLE = f"{ROOT}."
 _TYPES = "|".join(STORED_AS)
 _TYPED = re.compile(rf"(.*?)(?:\(({_TYPES})\)|:({_TYPES}))", re.DOTALL)
 """A heading with a type: `root.a.b(FLOAT)` or `root.a.b:FLOAT`."""
-_TAG = re.compile(r"(?:^|,)(?:[^,=\\]++|\\.)++=((?:[^,\\]++|\\.)*+)")
-"""One of the tags that InfluxDB 1 writes into one cell: `host=a,room=hall`."""
+_TAG = re.compile(r"(?:^|,)((?:[^,=\\]++|\\.)++)=((?:[^,\\]++|\\.?|,(?![^,=]++=))*)")
+"""One of the tags that InfluxDB 1 writes into one cell: `host=a,room=hall`. Its client does not escape their commas."""
+_ESCAPED = re.compile(r"\\([,= ])")
 
 
 class Key(NamedTuple):
@@ -113,8 +114,8 @@ class Columns:
         if (self.devices and not any(names)) or (self.series and not measurement):
             raise PathIllegal("it has no device" if self.devices and not any(names) else "it has no name of a series")
         if self.tag_list is not None:
-            tags = _TAG.findall(names[self.tag_list]) or [names[self.tag_list]]
-            names[self.tag_list : self.tag_list + 1] = [re.sub(r"\\(.)", r"\1", tag) for tag in tags]
+            values = list(tags_in(names[self.tag_list]).values())
+            names[self.tag_list : self.tag_list + 1] = values or [names[self.tag_list]]
         try:
             key = Key(self._device_path(names) if names else "", node_of(measurement))
             check_series(self.measured[0].series_of(key))
@@ -131,6 +132,11 @@ class Columns:
         if len(self.devices) == 1:
             return stored_path(f"{self.prefix}.{names[0]}")
         return ".".join([self.prefix, *(node_of(name) for name in names if name)])
+
+
+def tags_in(cell: str) -> dict[str, str]:
+    """Split a cell of InfluxDB 1 into its tags. A tag that the series lacks has an empty value."""
+    return {_ESCAPED.sub(r"\1", key): _ESCAPED.sub(r"\1", value) for key, value in _TAG.findall(cell)}
 
 
 def is_series_heading(heading: str) -> bool:

@@ -62,6 +62,8 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
         layout.device_columns = ["_measurement"]
     elif list(layout.headings[:3]) == ["name", "tags", "time"] and {"name", "tags"} <= free.keys():
         layout.device_columns = ["name", "tags"]
+    elif layout.is_of_influxdb and layout.headings[0] == "name" and "name" in free:
+        layout.device_columns = ["name"]
     elif not sample and list(layout.headings[:2]) == ["Time", "Device"] and "Device" in free:
         layout.device_columns = ["Device"]  # An export by device has no rows, so no paths can show that.
     free = {name: place for name, place in free.items() if name not in layout.device_columns}

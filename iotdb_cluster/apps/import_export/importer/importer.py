@@ -7,11 +7,19 @@ from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices
-from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, Layout, listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn, possible_ids
+from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
+from iotdb_cluster.apps.import_export.importer.layout import INFLUX, ImportOptions, Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, Targets
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
+from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
+    NARROW_COLUMNS_MAX,
+    check_ids,
+    check_tags,
+    note_on_interleaved,
+)
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
 from iotdb_cluster.apps.import_export.importer.plausibility import (
@@ -26,7 +34,7 @@ from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_ke
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
 from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
-from iotdb_cluster.apps.import_export.importer.sources.open_table import open_table
+from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
 from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
@@ -47,8 +55,6 @@ _REPEATS_LEFT_MAX = 0.05
 """Columns keep rows apart if, with them as the device, at most this share of the overwritten rows remains."""
 _MANY_REPEATS = 0.2
 """If this share of all rows would be overwritten, the file has several devices rather than some corrections."""
-_NARROW_COLUMNS_MAX = 3
-"""A narrow file has one column of values, and perhaps a quality and a unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +93,9 @@ class _File:
     layout: Layout
     is_descending: bool
     """The newest row comes first."""
+    has_tags: bool
+    """Its device columns are the measurement and the tags of InfluxDB."""
+    possible_ids: Sequence[int]
 
 
 @dataclass(slots=True)
@@ -95,6 +104,7 @@ class ImportJob:
 
     directory: Path
     units: SeriesUnits
+    tags: InfluxTags
     layouts: list[Layout] = field(default_factory=list)
     """One for each file. After a refusal, they have what was found until then."""
     plan: Plan | None = None
@@ -129,15 +139,19 @@ def open_import(
     Unless `is_zone_known`, `zone` is only the machine's present offset, and local times in it are refused.
     """
     with temporary_directory("iotdb-import-") as directory:
-        job = ImportJob(Path(directory), SeriesUnits(unit_session))
+        paths = CollectorPaths(session)
+        job = ImportJob(Path(directory), SeriesUnits(unit_session), InfluxTags(paths, options.prefix))
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
-        planner = _Planner(job, spool, session, on_progress, skip_bad=skip_bad)
+        planner = _Planner(job, spool, paths, session, on_progress, skip_bad=skip_bad)
         try:
             for name, path in sources.items():
                 for source in inputs_of(name, path, spool, options.member):
                     layout = Layout.of(source.name, options)
                     job.layouts.append(layout)
-                    planner.add(open_table(source, layout, spool), layout, zone)
+                    for table, own in open_tables(source, layout, spool):
+                        if own is not layout:
+                            job.layouts.append(own)
+                        planner.add(table, own, zone)
             planner.finish(options, guessed_zone=None if is_zone_known else zone)
         except (ValueRefused, PathIllegal, MalformedInput) as error:
             error.message = printable(error.message)
@@ -152,6 +166,7 @@ class _Planner:
         self,
         job: ImportJob,
         spool: Spool,
+        paths: CollectorPaths,
         session: Session | None,
         on_progress: Callable[[Progress], None],
         *,
@@ -163,7 +178,7 @@ class _Planner:
         self._on_progress = on_progress
         self._on_bad = ignore_row if skip_bad else None
         self._spool = spool
-        self._paths = CollectorPaths(session)
+        self._paths = paths
         self._fields = LineFields()
         self._line_files: list[LineFile] = []
         self._files: list[_File] = []
@@ -181,9 +196,12 @@ class _Planner:
         sample = sample_of(table)
         find_times(layout, table, sample, zone)
         has_choice = layout.device_columns is None and not layout.series_column
-        for each in find_devices(layout, sample, has_choice):
+        candidates = find_devices(layout, sample, has_choice)
+        has_tags = layout.is_of_influxdb and bool(layout.device_columns) and (has_choice or layout.form == INFLUX)
+        for each in candidates if layout.form != INFLUX else ():
             self._candidates.setdefault(each.names, each)
-        self._files.append(_File(table, layout, is_descending(layout, sample)))
+        ids = possible_ids(layout, sample) if has_choice else []
+        self._files.append(_File(table, layout, is_descending(layout, sample), has_tags, ids))
 
     def finish(self, options: ImportOptions, guessed_zone: str | None) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
@@ -211,10 +229,15 @@ class _Planner:
             check_line_times(line_survey, options)
         self._job.units.check(plan.surveys, self._job.layouts)
         check_tag_keys(plan.surveys, self._paths)
+        has_choice = options.device_columns is None and not options.series_column and not options.form
+        check_tags(plan.surveys, is_guessed=has_choice)
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)
             check_rounded(plan.line_surveys, plan.repeats)
+        check_ids(plan.surveys, self._job.layouts)
+        if not plan.repeats.points and (note := note_on_interleaved(plan.surveys)):
+            self._job.layouts[-1].notes.append(printable(note))
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
 
@@ -265,13 +288,14 @@ class _Planner:
             layout = file.layout
             more = [name for name in devices if name in layout.headings and name not in layout.time_columns]
             tried = replace(layout, device_columns=[*(layout.device_columns or ()), *more])
-            readers.append(Reader(file.table, tried, self._precision, is_descending=file.is_descending))
+            tags = self._job.tags if file.has_tags and not more else None
+            readers.append(Reader(file.table, tried, self._precision, tags, is_descending=file.is_descending))
         return readers
 
     def _plan(self, readers: Sequence[Reader]) -> Plan:
         names = Names()
         overlaps = Overlaps()
-        surveys = {each: Survey(each) for each in readers}
+        surveys = {reader: _survey_of(reader, file) for reader, file in zip(readers, self._files, strict=True)}
         for reader, rows, done, total in all_rows(readers, self._on_bad):
             surveys[reader].take(rows)
             TablePart(reader, rows, names).mark(overlaps)
@@ -311,6 +335,11 @@ class _Planner:
             raise ValueRefused(plan.types.problems[0])
 
 
+def _survey_of(reader: Reader, file: _File) -> Survey:
+    measured = {column.place for column in reader.columns.measured}
+    return Survey(reader, [IdColumn(place) for place in file.possible_ids if place in measured])
+
+
 def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:
     """True if further device columns lose no row, and save nearly all that `plan` would overwrite."""
     return with_devices.rows >= plan.rows and with_devices.repeats.rows <= _REPEATS_LEFT_MAX * plan.repeats.rows
@@ -323,4 +352,4 @@ def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:
     # In a file that is sorted by name, the time turns back only where the next name begins.
     surveys = with_devices.surveys
     is_sorted_by_name = plan.turns > 0 and all(not each.turns and each.key_changes <= plan.turns for each in surveys)
-    return is_sorted_by_name and all(len(each.columns) <= _NARROW_COLUMNS_MAX for each in surveys)
+    return is_sorted_by_name and all(len(each.columns) <= NARROW_COLUMNS_MAX for each in surveys)

@@ -16,6 +16,9 @@ STORED_AS = {**DataType.__members__, **{kind.name: kind.stored_as for kind in Lo
 
 PLAIN, TOOL, IOTDB = FORMS = ("plain", "tool", "iotdb")
 """Dialects of CSV: the usual one, that of IoTDB 0.10's CSV tool, and that of later ones, which has backslashes."""
+INFLUX = "influx"
+"""The CSV of InfluxDB, whose series get the paths of line protocol. It is only read."""
+IMPORT_FORMS = (*FORMS, INFLUX)
 
 _SEPARATOR_NAMES = {"tab": "\t", "\\t": "\t", "space": " "}
 _COLUMN_NUMBER = re.compile(r"#*([0-9]{1,8})")
@@ -68,8 +71,8 @@ class ImportOptions:
             raise ValueRefused(f"--separator '{shown(self.separator)}': pass one ASCII character, 'tab' or 'space'")
         if self.decimal not in ("", ".", ","):
             raise ValueRefused(f"--decimal '{shown(self.decimal)}': pass '.' or ','")
-        if self.form not in ("", *FORMS):
-            raise ValueRefused(f"--form {shown(self.form)}: one of {', '.join(FORMS)} is needed")
+        if self.form not in ("", *IMPORT_FORMS):
+            raise ValueRefused(f"--form {shown(self.form)}: one of {', '.join(IMPORT_FORMS)} is needed")
         if not 0 <= self.year <= 9999 or 0 < self.year < 1000:
             raise ValueRefused(f"--year {self.year}: pass a year with four digits, such as 2024")
         for name, kind in self.types.items():
@@ -111,6 +114,8 @@ class Layout(ImportOptions):
     """The form of dates that the lines above the headings state, such as `dd.mm.yyyy`."""
     units: Sequence[str] = ()
     """The cells of the row of units, by the position of their column."""
+    is_of_influxdb: bool = False
+    """The table is CSV of InfluxDB, so its rows have a measurement and tags."""
     has_only_clock: bool = False
     """The time column has times of day, and `start_time` has the date of the first one."""
     emptied_lines: int = 0

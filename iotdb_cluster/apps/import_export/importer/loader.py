@@ -122,6 +122,7 @@ def load(
     if state_file and state_file.state.points and not plan.types.existing:
         raise CommandRefused("this cluster has none of the series that the import has written; run it without --resume")
     store_tag_keys(plan.surveys, session)
+    job.tags.store(session)
     with ExitStack() as opened:
         bad = BadRows(None if bad_rows is None else opened.enter_context(_created(bad_rows)))
         loader = _Loader(plan, session, bad, state_file, on_progress)

@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, as
 from iotdb_cluster.apps.import_export.importer.cells.values import (
     MARK,
     Reading,
+    are_given_marks,
     cast_each,
     kinds_of,
     mask_of,
@@ -22,7 +23,8 @@ from iotdb_cluster.apps.import_export.importer.cells.values import (
 )
 from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, ValueColumn
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
-from iotdb_cluster.apps.import_export.importer.layout import IOTDB, STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
+from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.other_lines import OtherLines, TextTable
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
@@ -38,6 +40,8 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 _BETWEEN_NAMES = "\x1f"
+_SQL_NULL = "\\N"
+"""The dumps of SQL databases write this for NULL. Unlike other marks for no value, it is one among strings, too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +88,11 @@ class Readings:
 class Reader:
     """Reads a table any number of times. Its rows have no values until `readings` is set."""
 
-    def __init__(self, table: Table, layout: Layout, precision: Precision, *, is_descending: bool) -> None:
+    def __init__(
+        self, table: Table, layout: Layout, precision: Precision, tags: InfluxTags | None, *, is_descending: bool
+    ) -> None:
+        """`tags` is given if the device columns have the measurement and the tags of InfluxDB."""
+        self.tags = tags
         self.table = table
         self.layout = layout
         self.precision = precision
@@ -95,8 +103,12 @@ class Reader:
         self.fates: Fates = Counter()
         """What has become of the lines in the last whole pass."""
         self._key_places: dict[Key, int] = {}
-        self._named: dict[str, int | str] = {}
-        """By the cells that name a device: the position of its key, or why there is none."""
+        self._named: dict[str, int] = {}
+        """By the cells that name a device: the position of its key."""
+
+    def named_keys(self) -> Iterator[tuple[list[str], int]]:
+        """Yield each combination of cells in the device and series columns, with the position of its key."""
+        return ((name.split(_BETWEEN_NAMES), key) for name, key in self._named.items())
 
     def format_time(self, time: int) -> str:
         return format_timestamp(time, self.times.zone, self.precision)
@@ -175,6 +187,8 @@ class Reader:
                 return error.message
             if self.readings:
                 raise ValueRefused(f"{self.layout.file}: has changed during the import")
+            if self.tags and self.layout.form == INFLUX:
+                key = key._replace(device=self.tags.device_of(self.layout, self.columns, name.split(_BETWEEN_NAMES)))
             if key not in self._key_places:
                 self._key_places[key] = len(self.keys)
                 self.keys.append(key)
@@ -237,7 +251,15 @@ class Reader:
             numbers, bad = values_of(cells, ARROW[stored], reading, no_value)
             return numbers, bad | are_no_dates(numbers)
         if cells.type != pa.string():
+            if no_value and (pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type)):
+                is_gap = are_given_marks(cells.cast(pa.string()), no_value)
+                cells = pc.if_else(pa.array(is_gap), None, cells)
             return cast_each(cells, ARROW[stored])
+        if _SQL_NULL in no_value:
+            cells = pc.if_else(pc.equal(cells, _SQL_NULL), None, cells)
+        if stored is DataType.BOOLEAN:
+            # PostgreSQL writes only the first letter.
+            cells = pc.if_else(pc.equal(cells, "t"), "true", pc.if_else(pc.equal(cells, "f"), "false", cells))
         if stored is not DataType.TEXT:
             values, bad = values_of(cells, ARROW[stored], reading, no_value)
             if self.layout.form == IOTDB and stored in DECIMALS and NAN.lower() not in map(str.lower, no_value):

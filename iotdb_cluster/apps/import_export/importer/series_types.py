@@ -113,7 +113,13 @@ class SeriesTypes:
                 if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
                     has_unit = unit_count(kinds) == 1 and not kinds & kind.NO_UNIT
                     reading = Reading(name, self._decimal(layout, column, found, kinds, shown_marks), has_unit)
-                if kinds and name and not _holds(name, detected[key], is_declared=bool(column.declared)):
+                # An annotation of InfluxDB only claims the type of its cells.
+                is_claimed = layout.is_of_influxdb and column.declared not in ("", "TEXT")
+                if (
+                    kinds
+                    and name
+                    and (is_claimed or not _holds(name, detected[key], is_declared=bool(column.declared)))
+                ):
                     self.needs_check = True
                     remedies[key] = remedy
                 of_key.append(distinct.setdefault(reading, len(distinct)))

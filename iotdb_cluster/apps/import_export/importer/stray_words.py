@@ -14,7 +14,9 @@ from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, Survey
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 
-_ADVISED_MAX = 10
+_FEW_WORDS = 3
+_VALUES_PER_STRAY = 9
+"""Among so many values for each string, the strings are strays, however many different ones there are."""
 
 
 @dataclass(slots=True)
@@ -30,12 +32,19 @@ class _Mixture:
     """It has numbers or booleans."""
     has_mostly_values: bool = False
     is_text_anyway: bool = False
+    has_prose: bool = False
+    """It has more strings than `words`."""
+    value_count: int = 0
+    string_count: int = 0
 
     @property
     def is_spoiled(self) -> bool:
         if self.is_text_anyway or not self.has_values or not self.words:
             return False
-        return len(self.words) == 1 or (self.has_mostly_values and len(self.words) <= WORDS_MAX)
+        if self.has_prose:
+            return self.value_count >= _VALUES_PER_STRAY * self.string_count
+        has_few = len(self.words) == 1 or (self.has_mostly_values and len(self.words) <= _FEW_WORDS)
+        return has_few or self.value_count > self.string_count
 
 
 def check_words(surveys: Sequence[Survey], existing: Collection[str]) -> None:
@@ -44,9 +53,11 @@ def check_words(surveys: Sequence[Survey], existing: Collection[str]) -> None:
     if not spoiled:
         return
     first = spoiled[0]
-    words = list(dict.fromkeys(word for each in spoiled for word in each.words))[:_ADVISED_MAX]
+    words = list(dict.fromkeys(word for each in spoiled for word in each.words))[:WORDS_MAX]
     others = f", and {len(spoiled) - 1:,} more" if len(spoiled) > 1 else ""
     nulls = " ".join(f"--null {quoted(word)}" for word in words)
+    if first.has_prose:
+        nulls = f"--types {quoted(f'{first.name}=DOUBLE')} --bad-rows FILE"
     raise ValueRefused(
         f"{first.where}: '{shown(first.words[0])}' among its values would make the series TEXT{others}. If it stands "
         f"for no value, pass {nulls}; to store strings, pass --types {quoted(f'{first.name}=TEXT')}. "
@@ -66,10 +77,13 @@ def _mixtures(surveys: Sequence[Survey], existing: Collection[str]) -> Collectio
             name = series if len(survey.reader.keys) > 1 else column.heading
             mixture = mixtures.setdefault(series, _Mixture(name))
             without_words = type_for(kinds & ~kind.TEXT, layout.separator, layout.decimal)
-            mixture.is_text_anyway |= without_words == "TEXT" or bool(found.has_prose[key])
+            mixture.is_text_anyway |= without_words == "TEXT"
+            mixture.has_prose |= bool(found.has_prose[key])
+            mixture.value_count += int(found.counts[key, 0])
+            mixture.string_count += int(found.counts[key, 1])
             mixture.has_values |= bool(without_words)
             mixture.has_mostly_values |= found.odd is not None
-            words = found.words.get(key, [])
+            words = found.words.get(key) or ([found.odd[1]] if found.odd and found.has_prose[key] else [])
             if words and not mixture.words:
                 mixture.where = f"{layout.file}, column '{shown(column.heading)}'"
                 if name == series:

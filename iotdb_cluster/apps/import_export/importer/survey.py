@@ -1,5 +1,6 @@
 """One pass over a file that collects what the import must know before it writes."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -10,13 +11,14 @@ from numpy.typing import NDArray
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import Kinds, cast_or_none, has, kinds_of, mask_of
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
+from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
 from iotdb_cluster.storage.columns.frames import Mask
 
 _USUAL = kind.NUMBERS | kind.BOOLEAN
 
-WORDS_MAX = 3
+WORDS_MAX = 20
 _WORD_CHARACTERS_MAX = 40
 """A series with more different strings, or with longer ones, has real text rather than marks for missing values."""
 
@@ -32,6 +34,8 @@ class ColumnSurvey:
     """By key: the strings that are neither numbers, booleans nor known marks. Complete unless the key `has_prose`."""
     has_prose: Mask = field(default_factory=lambda: np.zeros(0, np.bool_))
     """For each key, whether it has too many or too long strings for `words`."""
+    counts: NDArray[np.int64] = field(default_factory=lambda: np.zeros((0, 2), np.int64))
+    """For each key, the number of its numbers and booleans, and that of its other strings."""
     unclear: str = ""
     """The first number that could have either decimal mark."""
 
@@ -39,6 +43,7 @@ class ColumnSurvey:
 @dataclass(slots=True)
 class Survey:
     reader: Reader
+    id_columns: Sequence[IdColumn]
     columns: dict[ValueColumn, ColumnSurvey] = field(init=False)
     rows: int = 0
     first: int = 2**63 - 1
@@ -68,11 +73,14 @@ class Survey:
         steps = np.diff(rows.times, prepend=time)[is_same]
         self.key_changes += len(is_same) - len(steps)
         self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
-        keys = np.flatnonzero(np.bincount(rows.keys))
+        for id_column in self.id_columns:
+            id_column.take(rows)
+        row_counts = np.bincount(rows.keys, minlength=len(self.reader.keys))
+        keys = np.flatnonzero(row_counts)
         self.used_keys.update(keys.tolist())
         for column, found in self.columns.items():
             self._cover_keys(found)
-            self._take_cells(rows, keys, column, found)
+            self._take_cells(rows, keys, row_counts, column, found)
 
     def kinds(self, column: ValueColumn) -> list[int]:
         """For each key of the reader, the union of the kinds of its cells in a column."""
@@ -83,8 +91,11 @@ class Survey:
         if missing := len(self.reader.keys) - len(found.kinds):
             found.kinds = np.pad(found.kinds, (0, missing))
             found.has_prose = np.pad(found.has_prose, (0, missing))
+            found.counts = np.pad(found.counts, ((0, missing), (0, 0)))
 
-    def _take_cells(self, rows: Rows, keys: NDArray[np.intp], column: ValueColumn, found: ColumnSurvey) -> None:
+    def _take_cells(
+        self, rows: Rows, keys: NDArray[np.intp], row_counts: NDArray[np.intp], column: ValueColumn, found: ColumnSurvey
+    ) -> None:
         cells, before = rows.cells(column), found.kinds.copy()
         if column.declared and not (cells.type == pa.string() and column.declared == "TEXT"):
             found.kinds[rows.keys[mask_of(cells.is_valid())]] = kind.TEXT
@@ -92,9 +103,11 @@ class Survey:
         # Most columns show all that they are in their first batch.
         is_text_so_far = has(before[keys], kind.TEXT).all() and not has(before[keys], _USUAL).any()
         if is_text_so_far and not column.given and _has_no_new_words(cells, keys, found):
+            found.counts[:, 1] += _filled_counts(cells, rows.keys, row_counts)
             return
         is_decimal = has(before[keys], kind.POINT).all() and has(before[keys], kind.NO_UNIT).all()
         if is_decimal and cast_or_none(cells, pa.float64()) is not None:
+            found.counts[:, 0] += _filled_counts(cells, rows.keys, row_counts)
             return
         kinds = kinds_of(cells, self.reader.layout.no_value, found.units)
         if len(keys) == 1:
@@ -105,11 +118,19 @@ class Survey:
             found.unclear = shown(str(cells[unclear[0]]).strip())
         is_text = has(kinds, kind.TEXT)
         _take_words(cells, rows.keys, is_text, found)
+        usual, texts = (np.bincount(rows.keys[each], minlength=len(before)) for each in (has(kinds, _USUAL), is_text))
+        found.counts += np.column_stack([usual, texts])
         if found.odd is None and is_text.any():
-            usual, texts = (np.bincount(rows.keys, each, len(before)) for each in (has(kinds, _USUAL), is_text))
             is_mostly_usual = ((usual >= texts) | has(before, _USUAL)) & ~has(before, kind.TEXT)
             if len(odd := np.flatnonzero(is_text & is_mostly_usual[rows.keys])):
                 found.odd = rows.batch.record(rows.places[odd[0]])[0], shown(str(cells[odd[0]]))
+
+
+def _filled_counts(cells: pa.Array, keys: NDArray[np.intp], row_counts: NDArray[np.intp]) -> NDArray[np.intp]:
+    """Count the cells of each key that are not empty."""
+    if not cells.null_count or len(row_counts) == 1:
+        return row_counts - int(cells.null_count)
+    return np.bincount(keys[mask_of(cells.is_valid())], minlength=len(row_counts))
 
 
 def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurvey) -> bool:

@@ -133,9 +133,13 @@ def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kind
         kinds[rows[[abs(number) <= 2**53 for number in numbers]]] ^= np.uint64(BEYOND_DOUBLE)
         kinds[rows[[not -(2**63) <= number < 2**63 for number in numbers]]] |= np.uint64(BEYOND_INT64)
     if no_value:
-        marks = "|".join(_pattern_of(mark.strip()) for mark in no_value)
-        kinds[mask_of(pc.match_substring_regex(texts, rf"^\s*(?:{marks})\s*$", ignore_case=True))] = MARK
+        kinds[are_given_marks(texts, no_value)] = MARK
     return kinds
+
+
+def are_given_marks(texts: pa.Array, no_value: Sequence[str]) -> Mask:
+    marks = "|".join(_pattern_of(mark.strip()) for mark in no_value)
+    return mask_of(pc.match_substring_regex(texts, rf"^\s*(?:{marks})\s*$", ignore_case=True))
 
 
 def _pattern_of(mark: str) -> str:

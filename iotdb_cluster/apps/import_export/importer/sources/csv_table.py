@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -33,11 +33,31 @@ csv.field_size_limit(2 * RECORD_MAX_BYTES)
 NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MiB)"
 
 
+class Section(NamedTuple):
+    """Whole records between two positions of a file."""
+
+    start: int
+    end: int
+    first_line: int
+
+
 class CsvTable:
     """A `Table` of the records below a header."""
 
-    def __init__(self, path: Path, header: Header, layout: Layout, declared: Mapping[int, str], unit: str) -> None:
-        self.size = path.stat().st_size
+    def __init__(
+        self,
+        path: Path,
+        header: Header,
+        layout: Layout,
+        declared: Mapping[int, str],
+        unit: str,
+        sections: Sequence[Section] = (),
+    ) -> None:
+        """Without `sections`, the table reaches to the end of the file."""
+        self._sections = sections or [
+            Section(start_of_line(path, header.data_line), path.stat().st_size, layout.data_line)
+        ]
+        self.size = sum(section.end - section.start for section in self._sections)
         self.unit = unit
         self.declared = declared
         self._path = path
@@ -48,30 +68,32 @@ class CsvTable:
         self._layout = layout
         self._has_quotes = layout.has_quotes
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
-        self._first_number = layout.data_line
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
+        before_bytes = 0
         with self._path.open("rb") as file:
-            if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
-                file.seek(0)
-            for _ in range(self._header.data_line - 1):
-                file.readline(RECORD_MAX_BYTES)
-            data, line, is_last = b"", self._first_number, False
-            while data or not is_last:
-                # A logger may append to the file. All passes must see the same rows.
-                before = len(data)
-                data += file.read(max(0, min(PIECE_BYTES, self.size - file.tell())))
-                is_last = len(data) == before or file.tell() >= self.size
-                end = self._end_of_records(data, is_last=is_last)
-                is_unclosed = end == 0 and bool(data) and (is_last or len(data) > RECORD_MAX_BYTES)
-                # Skip only the line with the opening quote.
-                end = (data.find(b"\n") + 1 or len(data)) if is_unclosed else end
-                piece, data = data[:end], data[end:]
-                if is_unclosed:
-                    on_bad(line, [piece.decode(errors="replace").rstrip("\r\n")], NO_END)
-                elif piece:
-                    yield self._batch(piece, line, file.tell() - len(data), on_bad)
-                line += line_count(piece)
+            for section in self._sections:
+                yield from self._batches_of(file, section, before_bytes, on_bad)
+                before_bytes += section.end - section.start
+
+    def _batches_of(self, file: IO[bytes], section: Section, before_bytes: int, on_bad: BadRow) -> Iterator[Batch]:
+        file.seek(section.start)
+        data, line, is_last = b"", section.first_line, False
+        while data or not is_last:
+            # A logger may append to the file. All passes must see the same rows.
+            before = len(data)
+            data += file.read(max(0, min(PIECE_BYTES, section.end - file.tell())))
+            is_last = len(data) == before or file.tell() >= section.end
+            end = self._end_of_records(data, is_last=is_last)
+            is_unclosed = end == 0 and bool(data) and (is_last or len(data) > RECORD_MAX_BYTES)
+            # Skip only the line with the opening quote.
+            end = (data.find(b"\n") + 1 or len(data)) if is_unclosed else end
+            piece, data = data[:end], data[end:]
+            if is_unclosed:
+                on_bad(line, [piece.decode(errors="replace").rstrip("\r\n")], NO_END)
+            elif piece:
+                yield self._batch(piece, line, before_bytes + file.tell() - section.start - len(data), on_bad)
+            line += line_count(piece)
 
     def _batch(self, piece: bytes, line: int, done: int, on_bad: BadRow) -> Batch:
         records = cache(lambda: list(self._records(piece, line, ignore_row)))
@@ -178,6 +200,15 @@ class CsvTable:
             if not is_exhausted:
                 whole = taken
         return whole
+
+
+def start_of_line(path: Path, number: int) -> int:
+    with path.open("rb") as file:
+        if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
+            file.seek(0)
+        for _ in range(number - 1):
+            file.readline(RECORD_MAX_BYTES)
+        return file.tell()
 
 
 def _lines_without_record(piece: bytes, columns: Sequence[pa.Array], bad: Sequence[Sequence[str]]) -> Fates:

@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Sequence
+from copy import deepcopy
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,12 +12,13 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.guard import unguarded
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.fates import Fate
-from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, PLAIN, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.lines.pieces import is_line_protocol
 from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
+from iotdb_cluster.apps.import_export.importer.sources.influx_csv import InfluxTable, declared_types, influx_tables
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
@@ -35,8 +37,11 @@ HEAD_LINES = 400
 _BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)')
 
 
-def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
-    """Line protocol is no table, so it gives the path of its text. Raises `ValueRefused` or `MalformedInput`."""
+def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table | Path, Layout]]:
+    """Open the tables of a file. The first one has `layout`, and only CSV of InfluxDB has more.
+
+    Line protocol is no table, so it gives the path of its text. Raises `ValueRefused` or `MalformedInput`.
+    """
 
     def found(kind: str) -> None:
         layout.format = " in ".join([kind, *source.archives])
@@ -48,7 +53,7 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
         table = ParquetTable(source)
         layout.guard = False
         _name_columns(layout, table.headings)
-        return PublishedTable(table, layout) if is_published(table, layout) else table
+        return [(PublishedTable(table, layout) if is_published(table, layout) else table, layout)]
     path = source.path
     if source.kind == WORKBOOK:
         path, layout.member = sheet_as_csv(source, "" if "zip" in source.archives else layout.member, spool)
@@ -57,22 +62,33 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
     head = _head_of(path)
     if not layout.separator and is_line_protocol(head):
         found(LINE_PROTOCOL)
-        return path
+        return [(path, layout)]
     declared: dict[int, str] = {}
     if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
         path, declared = json_as_csv(path, "" if "zip" in source.archives else layout.member, layout, spool)
         head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
     found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
     has_iotdb_headings = iotdb_export.begins_like_export(head)
+    reads_annotations = not layout.form and not is_json
     if layout.format.startswith(CSV):
+        if tables := influx_tables(path, head, layout):
+            layouts = [layout, *(replace(deepcopy(layout), emptied_lines=0) for _ in tables[1:])]
+            return [(_influx_table(path, each, own), own) for each, own in zip(tables, layouts, strict=True)]
+        if layout.form == INFLUX:
+            raise ValueRefused(
+                f"{layout.file}: --form {INFLUX} needs a file that begins with the header of InfluxDB, such as "
+                "name,tags,time, and takes no --names, --header-line or --separator"
+            )
         layout.form = layout.form or (iotdb_export.form_of(path, layout) if has_iotdb_headings else PLAIN)
         if layout.form == IOTDB:
-            return _iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings)
+            return [(_iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings), layout)]
     header = find_header(head, layout)
     if is_json:
         header = Header(",", 1, header.headings, 2, has_comments=False)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
     lines_above = head[: (header.line or header.data_line) - 1]
+    if reads_annotations:
+        declared = declared_types(lines_above, header.separator)
     layout.time_above = time_above(lines_above)
     layout.zone_above = zone_above(lines_above)
     layout.zone_mentions = mentions_in(lines_above)
@@ -88,7 +104,18 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
     rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
     if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
         layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
-    return rows
+    return [(rows, layout)]
+
+
+def _influx_table(path: Path, table: InfluxTable, layout: Layout) -> Table:
+    header = table.header
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
+    layout.form = layout.form or PLAIN
+    layout.is_of_influxdb = True
+    layout.guard = False
+    _name_columns(layout, _checked_headings(header, layout).to_pylist())
+    layout.time_columns = layout.time_columns or [name for name in ("_time", "time") if name in layout.headings][:1]
+    return CsvTable(path, header, layout, table.declared, "line", table.sections)
 
 
 def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings: bool) -> Table:

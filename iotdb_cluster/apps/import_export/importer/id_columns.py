@@ -1,0 +1,84 @@
+"""Watches the columns that may name the sensor of each row, although no two rows have the same time."""
+
+import re
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.layout import Layout
+from iotdb_cluster.apps.import_export.importer.reader import Rows
+
+_SENSOR_WORD = re.compile(
+    r"(?:tag|var|variable|entity|sensor|series|metric|signal|(?:data)?point|item|channel|topic|parameter|device|dev"
+    r"|measurement|metadata|location|room|site|station|host|node|machine|meter|asset|probe|logger|serial|mac"
+    r"|messstelle|maschine|raum|standort)[ _-]?(?:name|id|path|key|index|no|nr|number)?|id|name",
+    re.IGNORECASE,
+)
+_STATE_WORD = re.compile(
+    r"stat(?:e|us)|shift|mode|qualit|flag|alarm|error|event|result|note|comment|message|text|direction|value"
+    r"|batch|order|recipe|product|operator|zustand|schicht|güte|wert",
+    re.IGNORECASE,
+)
+_STATE = re.compile(r"true|false|t|f|on|off|yes|no|open|closed|ok|good|bad|running|stopped", re.IGNORECASE)
+_NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?: .*|\W*)", re.IGNORECASE)
+_COLUMNS_MAX = 5
+_IDS_MAX = 100_000
+"""A column with more different cells numbers the rows."""
+
+
+def is_sensor_heading(heading: str) -> bool:
+    return _SENSOR_WORD.fullmatch(heading) is not None
+
+
+def possible_ids(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
+    """Find the columns whose heading and first cells could be those of ids, the likeliest first."""
+    if not layout.prefix or any(map(is_series_heading, layout.headings)):
+        return []  # A database like this one has written the file, and its headings say what the series are.
+    if layout.is_of_influxdb and sample and layout.headings[1] == "tags" and sample[1].null_count < len(sample[1]):
+        return []  # The rows are grouped by their tags, so the other columns are fields.
+    places = [place for place, cells in enumerate(sample) if _may_have_ids(layout.headings[place], cells)]
+    return sorted(places, key=lambda place: not is_sensor_heading(layout.headings[place]))[:_COLUMNS_MAX]
+
+
+def _may_have_ids(heading: str, cells: pa.Array) -> bool:
+    if _STATE_WORD.search(heading) or not (pa.types.is_string(cells.type) or pa.types.is_integer(cells.type)):
+        return False
+    may_count = is_sensor_heading(heading) or heading.lower().endswith(("_id", " id"))
+    texts = [str(cell).strip() for cell in cells.drop_null()[:10].to_pylist()]
+    return bool(texts) and all(
+        may_count if text.isdecimal() else not _NUMBER.fullmatch(text) and not _STATE.fullmatch(text) for text in texts
+    )
+
+
+class IdColumn:
+    """How the cells of a column change from a row to the next one of the same series."""
+
+    def __init__(self, place: int) -> None:
+        self.place = place
+        self.ids: set[str] = set()
+        self.changes = 0
+        self.steps = np.zeros(2, np.int64)
+        """How often the time goes forward and back where the id changes."""
+        self._last: tuple[int, int, str] | None = None
+        """The key, the time and the id of the row before."""
+
+    def take(self, rows: Rows) -> None:
+        if len(self.ids) > _IDS_MAX:
+            return
+        order = np.argsort(rows.keys, kind="stable")
+        cells = rows.batch.columns[self.place].cast(pa.string()).fill_null("").dictionary_encode()
+        codes = cells.indices.to_numpy()[rows.places[order]]
+        keys, times = rows.keys[order], rows.times[order]
+        self.ids.update(cells.dictionary.filter(np.bincount(codes, minlength=len(cells.dictionary)) > 0).to_pylist())
+        key, time, last_id = self._last or (-1, 0, "")
+        self._last = keys[-1], times[-1], cells.dictionary[codes[-1]].as_py()
+        is_change = np.diff(codes, prepend=cells.dictionary.index(last_id).as_py()) != 0
+        steps = np.diff(times, prepend=time)[is_change & (np.diff(keys, prepend=key) == 0)]
+        self.changes += len(steps)
+        self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
+
+    def repeats(self, rows: int) -> bool:
+        """True if the column has several ids, which have several rows each."""
+        return 1 < len(self.ids - {""}) <= min(rows // 2, _IDS_MAX - 1)
