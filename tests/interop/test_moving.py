@@ -1,4 +1,4 @@
-"""The script of docs/moving-from-iotdb.md copies a schema. One of our nodes stands in for IoTDB."""
+"""The script of docs/moving.md copies a schema. One of our nodes stands in for IoTDB."""
 
 import shlex
 
@@ -46,7 +46,7 @@ def lists_of(node):
 
 
 def test_the_shipped_script_carries_series_tags_ttls_and_users(tmp_path):
-    (recipe,) = tagged_examples(PROJECT / "docs" / "moving-from-iotdb.md", "schema")
+    (recipe,) = tagged_examples(PROJECT / "docs" / "moving.md", "schema")
     python, _ = CLIENTS["Python 2.0.11"].install()
     with one_node(tmp_path / "old") as old, one_node(tmp_path / "new") as new:
         with Session([old.client_address], dialect="current") as session:

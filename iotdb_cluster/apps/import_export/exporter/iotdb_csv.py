@@ -1,4 +1,4 @@
-"""Writes the CSV that the import tool of IoTDB 2 reads (docs/export.md, "CSV for IoTDB").
+"""Writes the CSV that the import tool of IoTDB 2 reads (docs/import.md, "CSV for IoTDB").
 
 That tool ends a cell at each comma without a backslash, also inside double quotes. It reports success after most
 failures, so this module refuses whatever the tool would drop or rename.

@@ -1,4 +1,4 @@
-"""Writes a result as InfluxDB's line protocol (docs/export.md, "Line protocol")."""
+"""Writes a result as InfluxDB's line protocol (docs/import.md, "Line protocol")."""
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
