@@ -28,6 +28,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
 from iotdb_cluster.storage.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
@@ -41,6 +42,8 @@ BEFORE_CALENDAR, AFTER_CALENDAR = (date.min - _EPOCH).days - 1, (date.max - _EPO
 OUTSIDE_CALENDAR = (BEFORE_CALENDAR, AFTER_CALENDAR)
 CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
+TEXT_BYTES_IN_MEMORY = 16 * MIB
+"""Strings of this size end a table in memory, and so a row group."""
 
 _FIXED = ("device", "time")
 _DATA_TYPES = {kind: data_type for data_type, kind in ARROW.items()} | {pa.binary(): DataType.TEXT}
@@ -174,7 +177,7 @@ class DayFormat:
             for (node, data_type), name in self._measurements_in(self.schema).items()
         }
         with pq.ParquetWriter(file, schema, compression="zstd") as writer:
-            for table in in_pieces(tables, size):
+            for table in in_pieces(tables, size, TEXT_BYTES_IN_MEMORY):
                 writer.write_table((table if schema is self.schema else table.cast(schema)).combine_chunks(), size)
                 rows += len(table)
                 footer.add(self.footers.footer_of(table, columns))
@@ -251,7 +254,8 @@ def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
-        for table in in_pieces(chain.from_iterable(map(form.tables_of, rows)), form.rows_in_memory):
+        tables = chain.from_iterable(map(form.tables_of, rows))
+        for table in in_pieces(tables, form.rows_in_memory, TEXT_BYTES_IN_MEMORY):
             days = np.clip(table["time"].cast(pa.int64()).to_numpy() // form.precision.per_day, *OUTSIDE_CALENDAR)
             order = np.argsort(days, kind="stable")
             found, starts = np.unique(days[order], return_index=True)

@@ -12,6 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.timeseries.parquet.reader import LONG_TEXT_BYTES
 from iotdb_cluster.types.helpers.sizes import MIB
 
 DECODED_MAX_MB = 512
@@ -28,12 +29,19 @@ def decoded_bytes(path: Path, limit_bytes: int) -> int:
     with pq.ParquetFile(path) as file:
         metadata = file.metadata
     strings = [at for at in range(metadata.num_columns) if metadata.schema.column(at).physical_type == "BYTE_ARRAY"]
-    names = [metadata.schema.column(at).path for at in strings]
-    with pq.ParquetFile(path, metadata=metadata, read_dictionary=names) as file:
-        return max((_row_group_bytes(file, at, strings, limit_bytes) for at in range(file.num_row_groups)), default=0)
+    columns = [metadata.schema.column(at) for at in strings]
+    # One row of a list can repeat a long string any number of times, so lists always keep their dictionaries.
+    lists = [column.path for column in columns if column.max_repetition_level]
+    with (
+        pq.ParquetFile(path, metadata=metadata, read_dictionary=lists, pre_buffer=False) as file,
+        pq.ParquetFile(path, metadata=metadata, read_dictionary=[column.path for column in columns]) as coded,
+    ):
+        sizes = (_row_group_bytes(file, coded, at, strings, limit_bytes) for at in range(file.num_row_groups))
+        return max(sizes, default=0)
 
 
-def _row_group_bytes(file: Any, number: int, strings: list[int], limit_bytes: int) -> int:
+def _row_group_bytes(file: Any, coded: Any, number: int, strings: list[int], limit_bytes: int) -> int:
+    """`coded` is the same file, and reads all strings as dictionaries."""
     row_group = file.metadata.row_group(number)
     least: int = max(row_group.total_byte_size, _VALUE_BYTES * row_group.num_rows * row_group.num_columns)
     if least > limit_bytes:
@@ -50,9 +58,20 @@ def _row_group_bytes(file: Any, number: int, strings: list[int], limit_bytes: in
         if not _STRING_ENCODINGS.issuperset(chunks[at].encodings):
             raise MalformedInput(f"its strings have the encodings {chunks[at].encodings}")
         # A dictionary has a string once, however many rows repeat it. Devices stay in their dictionary.
-        if size <= limit_bytes and chunks[at].path_in_schema != "device":
-            column = file.reader.read_row_group(number, column_indices=[at], use_threads=False).column(0)
-            size += sum(_string_bytes(each) for chunk in column.chunks for each in _leaves(chunk))
+        if size > limit_bytes or chunks[at].path_in_schema == "device":
+            continue
+        chunk_bytes = chunks[at].total_uncompressed_size
+        if chunk_bytes > LONG_TEXT_BYTES and not file.metadata.schema.column(at).max_repetition_level:
+            # pyarrow holds four copies of a dictionary. No string exceeds its chunk, so these rows fit the limit.
+            rows = max(1, limit_bytes // chunk_bytes)
+            batches = file.reader.iter_batches(rows, [number], column_indices=[at], use_threads=False)
+            arrays = (batch.column(0) for batch in batches)
+        else:
+            arrays = coded.reader.read_row_group(number, column_indices=[at], use_threads=False).column(0).chunks
+        for array in arrays:
+            size += sum(map(_string_bytes, _leaves(array)))
+            if size > limit_bytes:
+                break
     return size
 
 

@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from iotdb_cluster.apps.backup.day_files import DayFormat
+from iotdb_cluster.apps.backup.day_files import TEXT_BYTES_IN_MEMORY, DayFormat
 from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.apps.backup.rows import interleaved
 from iotdb_cluster.errors import CommandRefused
@@ -77,11 +77,19 @@ def with_expired_rows(
 def _expired_rows(place: Place, path: str, expired: Mapping[str, int], form: DayFormat) -> Iterator[DeviceRows]:
     with _opened(place, path) as file:
         form.footers.remember(SeriesFooter.of(file.metadata))
-        for batch in file.iter_batches(form.rows_in_memory):
+        for batch in _batches(file, form.rows_in_memory):
             rows = form.rows_of(pa.Table.from_batches([batch]))
             until = np.array([expired_for(device, expired) for device in rows.devices]).repeat(rows.counts)
             if len(kept := rows.where(rows.times <= until)):
                 yield kept
+
+
+def _batches(file: Any, most_rows: int) -> Iterator[Any]:
+    """Read a published file. Up to 0.9.0, its row groups had no limit in bytes."""
+    for number in range(file.num_row_groups):
+        group = file.metadata.row_group(number)
+        fitting = group.num_rows * TEXT_BYTES_IN_MEMORY // max(1, group.total_byte_size)
+        yield from file.iter_batches(max(1, min(most_rows, fitting)), row_groups=[number])
 
 
 @contextmanager

@@ -5,6 +5,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
 from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.row_sizes import copied, text_sizes
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
@@ -17,8 +18,12 @@ from iotdb_cluster.storage.timeseries.parquet.reader import load_index
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span, overlapping_sets
+
+PIECE_TEXT_BYTES = 4 * MIB
+"""The most bytes of strings in a piece of several rows. Each step of a restore or a publication copies them."""
 
 
 def files_by_period(files: Iterable[DataFile]) -> list[list[DataFile]]:
@@ -57,9 +62,21 @@ def final_rows(
     # Each band of a device has only some of its columns, so a step can take a whole piece of rows from each.
     tiles_of_device = Counter(device for file, index in own if file.is_tile for device in index.devices)
     for rows in merged(pieces, row_target * max(tiles_of_device.values(), default=1)):
-        for low in range(0, len(rows), row_target):
-            if len(kept := rows.slice(low, min(low + row_target, len(rows))).with_values()):
-                yield kept
+        yield from filter(len, map(DeviceRows.with_values, _pieces(rows, row_target)))
+        del rows  # This frees them before the next ones are decoded.
+
+
+def _pieces(rows: DeviceRows, row_target: int) -> Iterator[DeviceRows]:
+    """Divide rows by their number, and by the size of their strings."""
+    sizes = text_sizes(rows)
+    ends = sizes.cumsum()
+    low = 0
+    while low < len(rows):
+        fitting = int(ends.searchsorted(ends[low] - sizes[low] + PIECE_TEXT_BYTES, "right"))
+        high = min(low + row_target, max(low + 1, fitting))
+        # A slice would keep all strings in memory for as long as the caller has it.
+        yield copied(rows, low, high) if ends[-1] > PIECE_TEXT_BYTES else rows.slice(low, high)
+        low = high
 
 
 def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:

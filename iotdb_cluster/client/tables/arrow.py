@@ -209,15 +209,36 @@ def _blob_text(value: bytes) -> str:
         return f"0x{value.hex()}"
 
 
-def in_pieces(tables: Iterable[pa.Table], size: int) -> Iterator[pa.Table]:
-    """The same rows in tables of `size` rows, and a last one with the rest."""
-    waiting, rows = [], 0
+def text_sizes_in(table: pa.Table) -> NDArray[np.int64]:
+    """Return the total length of the strings and BLOBs in each row."""
+    sizes = np.zeros(len(table), np.int64)
+    for place, kind in enumerate(table.schema.types):
+        if pa.types.is_string(kind) or pa.types.is_binary(kind):
+            sizes += pc.binary_length(table.column(place)).fill_null(0).to_numpy()
+    return sizes
+
+
+def in_pieces(tables: Iterable[pa.Table], size: int, text_bytes: int | None = None) -> Iterator[pa.Table]:
+    """Yield the same rows in tables of `size` rows, and a last one with the rest.
+
+    A table also ends with the row at which its strings reach `text_bytes`. The borders depend only on the rows.
+    """
+    waiting: list[pa.Table] = []
+    rows = held_bytes = 0
     for table in tables:
-        waiting.append(table)
-        rows += len(table)
-        while rows >= size:
-            joined = pa.concat_tables(waiting)
-            yield joined.slice(0, size)
-            waiting, rows = [joined.slice(size)], rows - size
+        sizes = np.zeros(len(table), np.int64) if text_bytes is None else text_sizes_in(table)
+        low = 0
+        while low < len(table):
+            ends = held_bytes + sizes[low : low + size - rows].cumsum()
+            below = len(ends) if text_bytes is None else int(ends.searchsorted(text_bytes))
+            count = min(len(ends), below + 1)
+            waiting.append(table.slice(low, count))
+            low += count
+            rows += count
+            held_bytes = int(ends[count - 1])
+            if rows == size or below < count:
+                yield pa.concat_tables(waiting)
+                waiting = []
+                rows = held_bytes = 0
     if rows:
         yield pa.concat_tables(waiting)

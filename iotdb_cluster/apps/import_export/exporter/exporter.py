@@ -157,7 +157,7 @@ def export_query(
                 parts.add(joined(schema, rest))
                 rest = []
             on_progress(parts.state.rows + sum(map(len, rest)))
-    schema = with_binary(schema, [*map(pa.parquet.read_schema, parts.paths()), *(table.schema for table in rest)])
+    schema = with_binary(schema, chain(map(pa.parquet.read_schema, parts.paths()), (each.schema for each in rest)))
     tables = (file.noted(table.cast(schema)) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
     labelled = with_types(schema) if typed_header and kind in (CSV, JSON) and form != IOTDB else schema
     tables = (table.rename_columns(labelled.names) for table in tables)

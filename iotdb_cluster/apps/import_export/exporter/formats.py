@@ -13,7 +13,7 @@ from iotdb_cluster.apps.import_export.csv_output import csv_of
 from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE, is_by_device, path_in
 from iotdb_cluster.client.encoding.pages import plain_floats
 from iotdb_cluster.client.encoding.time_texts import time_texts
-from iotdb_cluster.client.tables.arrow import type_name_of
+from iotdb_cluster.client.tables.arrow import text_sizes_in, type_name_of
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import LogicalType
@@ -24,6 +24,8 @@ CSV, JSON, PARQUET, LINES = FORMATS = ("csv", "json", "parquet", "lp")
 PART_ROWS = 100_000
 PART_BYTES = 64 * 1024 * 1024
 """Pages are joined until they have so many rows or bytes."""
+PART_TEXT_BYTES = 8 * 1024 * 1024
+"""Strings end a part sooner, because Parquet and the other formats make several copies of them."""
 
 
 def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
@@ -96,6 +98,8 @@ def _typed(field: pa.Field) -> pa.Field:
 
 
 def is_part(pages: Sequence[pa.Table]) -> bool:
+    if sum(int(text_sizes_in(page).sum()) for page in pages) >= PART_TEXT_BYTES:
+        return True
     return sum(map(len, pages)) >= PART_ROWS or sum(each.nbytes for each in pages) >= PART_BYTES
 
 
