@@ -5,8 +5,11 @@ from itertools import islice, pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
+import numpy as np
+
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once
+from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.plan.scopes import Scope
@@ -14,8 +17,14 @@ from iotdb_cluster.server.query.predicates import PointFilters, Predicate, all_o
 from iotdb_cluster.server.query.scan.reverse_scan import LastRow
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.filters import time_bounds
+from iotdb_cluster.storage.columns.series_table import SeriesTable
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
 
 _SCOPES_TOGETHER = 1_000
@@ -36,28 +45,31 @@ class LastRows:
     def __init__(self, sources: Sources, times: Predicate | None) -> None:
         self._sources = sources
         self._times = times
-        self._newest: dict[Scope, _LastPoint | None] = {}
+        self._newest: dict[Scope, list[_LastPoint]] = {}
 
     async def last_until(self, scope: Scope, scopes: Sequence[Scope], time: int) -> LastRow | None:
         """The last row of one of the scopes up to a time. A scan needs the step only from its first call."""
         if time < GREATEST_TIME:
-            point = (await self._last_points([scope], time))[scope]
-            return None if point is None else LastRow(point.time, 1)
+            points = (await self._last_points([scope], time))[scope]
+            return LastRow(max(point.time for point in points), 1) if points else None
         if scope not in self._newest:
             place = scopes.index(scope)
             self._newest |= await self._last_points(scopes[place : place + _SCOPES_TOGETHER], time)
-        point = self._newest[scope]
-        return None if point is None else LastRow(point.time, await self._step_before(point, scope))
+        points = self._newest[scope]
+        if not points:
+            return None
+        newest = max(points, key=attrgetter("time"))
+        step = await self._step_before(newest, scope)
+        # Series that report at different times each add a row within that step.
+        row_count = len({point.time for point in points if point.time > newest.time - step})
+        return LastRow(newest.time, step // row_count)
 
-    async def _last_points(self, scopes: Sequence[Scope], until: int) -> dict[Scope, _LastPoint | None]:
-        """The last point of each scope up to a time. To find those of many scopes takes about as long as for one."""
+    async def _last_points(self, scopes: Sequence[Scope], until: int) -> dict[Scope, list[_LastPoint]]:
+        """The last point of each series up to a time, by scope. Many scopes take about as long as one."""
         firsts, lasts = zip(*map(self._bounds, scopes), strict=True)
         series = [each for scope in scopes for each in scope.series]
         points = iter(await self._last_of_each(series, min(firsts), min(until, max(lasts))))
-        return {
-            scope: max(filter(None, islice(points, len(scope.series))), key=attrgetter("time"), default=None)
-            for scope in scopes
-        }
+        return {scope: list(filter(None, islice(points, len(scope.series)))) for scope in scopes}
 
     async def _step_before(self, point: _LastPoint, scope: Scope) -> int:
         """The usual time between the points of one series. That costs far less than a range of the wrong length."""
@@ -71,10 +83,43 @@ class LastRows:
         return min((later - earlier for later, earlier in pairwise(times)), default=1)
 
     async def _last_of_each(self, series: Sequence[KnownSeries], first: int, last: int) -> list[_LastPoint | None]:
+        """Many series of numbers are searched like those of SELECT LAST. For strings, that would read the values."""
+        distinct = {each.path: each for each in series}
+        searched: dict[GroupId, list[KnownSeries]] = {}
+        others: list[KnownSeries] = []
+        for each in distinct.values():
+            is_searched = len(distinct) >= MANY_SERIES and each.data_type is not DataType.TEXT
+            if is_searched and self._sources.can_search_last_points(each.group):
+                searched.setdefault(each.group, []).append(each)
+            else:
+                others.append(each)
+        times = await self._aggregated(others, first, last) if others else {}
+        for group, own in searched.items():
+            times |= await self._searched(group, own, first, last)
+        return [_LastPoint(times[each.path], each) if each.path in times else None for each in series]
+
+    async def _aggregated(self, series: Sequence[KnownSeries], first: int, last: int) -> dict[str, int]:
         plan = AggregatePlan.of_each(series, Function.MAX_TIME)
         aggregates = await aggregate_once(self._sources, plan, time_range(first, last), Grid(1))
-        found = [(aggregates[position].alone, each) for position, each in enumerate(series)]
-        return [_LastPoint(int(alone.max_time[0]), each) if alone.count[0] else None for alone, each in found]
+        found = ((aggregates[position].alone, each) for position, each in enumerate(series))
+        return {each.path: int(alone.max_time[0]) for alone, each in found if alone.count[0]}
+
+    async def _searched(self, group: GroupId, series: Sequence[KnownSeries], first: int, last: int) -> dict[str, int]:
+        points = LastPoints(_table_of(series))
+        await self._sources.find_last_points(group, points, np.arange(len(series)), first, last)
+        return {series[at].path: int(points.times[at]) for at in np.flatnonzero(points.is_found).tolist()}
 
     def _bounds(self, scope: Scope) -> Span:
         return time_bounds(PointFilters(all_of(self._times, scope.pushed[0])).of(0))
+
+
+def _table_of(series: Sequence[KnownSeries]) -> SeriesTable:
+    devices: dict[str, int] = {}
+    keys: dict[ColumnKey, int] = {}
+    device_of: list[int] = []
+    key_of: list[int] = []
+    for each in series:
+        device, name = split_series(each.path)
+        device_of.append(devices.setdefault(device, len(devices)))
+        key_of.append(keys.setdefault((name, each.data_type), len(keys)))
+    return SeriesTable(list(devices), list(keys), np.array(device_of, np.int64), np.array(key_of, np.int64))
