@@ -1,6 +1,8 @@
 """The limits of a query: deadline, memory, cancellation."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
 from datetime import UTC, tzinfo
 from typing import Protocol
 
@@ -24,6 +26,8 @@ MEMORY_CHECK_BYTES = 8 * MIB
 """A query looks at the machine's memory whenever it has grown by so much. A smaller query is never refused."""
 COPIES_AT_ONCE = 2
 """A sort or a join of batches briefly needs so many further copies of what it holds."""
+BATCH_DIVISOR = 8
+"""A batch or page of results takes at most 1/8 of the limit. It is joined, packed and framed, which makes copies."""
 
 
 class QueryEnded(RequestError):
@@ -50,6 +54,16 @@ class QueryTooLarge(RequestError):
     """The query needs more memory than `query_memory_limit_mb`, or than the machine has left."""
 
 
+class BatchTooLarge(Exception):
+    """The strings in a batch of results are too long. Whoever has begun the batch computes its parts instead."""
+
+
+@dataclass(slots=True)
+class _Batch:
+    is_divisible: bool
+    text_bytes: int = 0
+
+
 class Guard(Protocol):
     """Stops a query that was cancelled, runs too long or needs too much memory. Operators call it between batches."""
 
@@ -62,6 +76,12 @@ class Guard(Protocol):
 
     def track_memory(self, owner: object, size_bytes: int) -> None:
         """Record how much memory an operator holds now. Raises `RequestError` if all together hold too much."""
+
+    def batch(self, *, is_divisible: bool) -> AbstractContextManager[None]:
+        """Count the strings of the results that the body computes."""
+
+    def count_strings(self, size_bytes: int) -> None:
+        """Add to the strings of the innermost `batch`, if there is one. Raises if they get too long."""
 
 
 class QueryContext:
@@ -96,6 +116,7 @@ class QueryContext:
         self._ended: RequestError | None = None
         self._held: dict[int, int] = {}
         self._held_bytes = 0
+        self._batches: list[_Batch] = []
         self._others = others
         self._checked_bytes = 0
         """What the query held when it last told the `others`."""
@@ -191,13 +212,39 @@ class QueryContext:
             self._held[id(owner)] = size_bytes
         # A refused query must be able to close its operators, so freeing memory never raises.
         if growth > 0 and self.spare_bytes < 0:
-            raise QueryTooLarge(
-                f"the query holds {self._held_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
-                "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
-                "(ALIGN BY DEVICE in the current dialect)"
-            )
+            raise self._too_large(self._held_bytes)
         if self._others is not None and abs(self._held_bytes - self._checked_bytes) >= MEMORY_CHECK_BYTES:
             self._check_machine(self._others, is_growing=growth > 0)
+
+    @contextmanager
+    def batch(self, *, is_divisible: bool) -> Iterator[None]:
+        """Count the strings of the results that the body computes."""
+        self._batches.append(_Batch(is_divisible))
+        try:
+            yield
+        finally:
+            self._batches.pop()
+
+    def count_strings(self, size_bytes: int) -> None:
+        """Add to the strings of the innermost `batch`, if there is one.
+
+        Raises `BatchTooLarge` if it must be divided. One that cannot may reach the limit, and raises `QueryTooLarge`.
+        """
+        if not self._batches:
+            return
+        batch = self._batches[-1]
+        batch.text_bytes += size_bytes
+        if batch.is_divisible and batch.text_bytes > self._limit_mb * MIB // BATCH_DIVISOR:
+            raise BatchTooLarge
+        if batch.text_bytes > self._limit_mb * MIB:
+            raise self._too_large(batch.text_bytes)
+
+    def _too_large(self, size_bytes: int) -> QueryTooLarge:
+        return QueryTooLarge(
+            f"the query holds {size_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
+            "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
+            "(ALIGN BY DEVICE in the current dialect)"
+        )
 
     def _check_machine(self, others: LargeQueries, *, is_growing: bool) -> None:
         """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""

@@ -1,7 +1,8 @@
 """The parts of this node that queries and requests use."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
+from itertools import count
 from typing import TypeVar
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
@@ -11,7 +12,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Overloaded, SlotMoving
 from iotdb_cluster.server.query.caches import QueryCaches
-from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.context import BATCH_DIVISOR, QueryContext
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -38,6 +39,8 @@ class NodeParts:
     """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
     caches: QueryCaches = field(default_factory=QueryCaches)
+    remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
+    """An id for each reader that this node opens on another one."""
 
     @property
     def precision(self) -> Precision:
@@ -51,8 +54,8 @@ class NodeParts:
 
     @property
     def result_page_bytes(self) -> int:
-        """The most bytes in a page of a query. It is joined, packed and framed, so about four copies exist at once."""
-        return min(self.page_max_bytes, self.context.settings.query_memory_limit_mb * MIB // 8)
+        """The most bytes in a page of a query."""
+        return min(self.page_max_bytes, self.context.settings.query_memory_limit_mb * MIB // BATCH_DIVISOR)
 
     def now(self) -> int:
         """The wall time, as the time of a point."""

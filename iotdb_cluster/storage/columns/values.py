@@ -264,3 +264,8 @@ def python_value(values: Values, position: int) -> Value:
     found = values[position]
     value: Value = bytes(found) if values.dtype == object else found.item()
     return value
+
+
+def text_bytes_of(values: Values) -> int:
+    """Return the total length of the values if they are strings, and otherwise 0."""
+    return sum(map(len, values.tolist())) if values.dtype.hasobject else 0

@@ -14,3 +14,6 @@ class Unguarded:
 
     def track_memory(self, owner: object, size_bytes: int) -> None:
         self.most_bytes = max(self.most_bytes, size_bytes)
+
+    def count_strings(self, size_bytes: int) -> None:
+        pass

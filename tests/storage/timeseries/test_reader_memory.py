@@ -4,18 +4,26 @@ import random
 
 import pytest
 
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import tablet
 
 DEVICE, SERIES = "root.sg.d", "root.sg.d.t"
+NEIGHBOUR = "root.sg.c"
 
 
-def write(bench, points):
-    bench.write(tablet(DEVICE, {"t": (DataType.TEXT, list(points.values()))}, list(points)))
+def write(bench, points, device=DEVICE):
+    bench.write(tablet(device, {"t": (DataType.TEXT, list(points.values()))}, list(points)))
 
 
-@pytest.mark.parametrize("seed", range(20))
-def test_a_reader_that_is_released_at_any_moment_gives_each_point_of_its_state_once(bench, seed):
+@pytest.mark.parametrize("is_beyond_cache", [False, True])
+@pytest.mark.parametrize("seed", range(8))
+def test_a_reader_that_is_released_at_any_moment_gives_each_point_of_its_state_once(
+    bench, monkeypatch, seed, is_beyond_cache
+):
+    if is_beyond_cache:
+        monkeypatch.setattr(FileIndex, "text_bytes", lambda index, row_group: 1 << 40)
+    bench.device(NEIGHBOUR, t=DataType.TEXT)
     draw, expected = random.Random(seed), {}
     bench.device(DEVICE, t=DataType.TEXT)
     for _ in range(6):
@@ -23,6 +31,7 @@ def test_a_reader_that_is_released_at_any_moment_gives_each_point_of_its_state_o
         times = sorted(draw.sample(range(first, first + 100), 40))
         points = {time: draw.randbytes(draw.choice([0, 3, 3, 900])) for time in times}
         write(bench, points)
+        write(bench, {first: b"in the same row group"}, NEIGHBOUR)
         expected |= points
         if draw.random() < 0.7:
             bench.flush()
@@ -39,3 +48,18 @@ def test_a_reader_that_is_released_at_any_moment_gives_each_point_of_its_state_o
             assert 0 == reader.held_bytes
 
     assert sorted(expected.items()) == found
+
+
+def test_a_late_file_that_overlaps_all_others_does_not_have_them_loaded_together(bench):
+    bench.device(DEVICE, t=DataType.TEXT)
+    for first in range(0, 200, 10):
+        write(bench, {time: bytes([time]) * 1_000 for time in range(first, first + 10)})
+        bench.flush()
+    write(bench, {1: b"late", 198: b"late"})
+    bench.flush()
+    reader = bench.store.reads.open_series(SERIES)
+
+    held = [reader.held_bytes for _ in iter(lambda: len(reader.next_batch(1)[0]), 0)]
+
+    assert 200 == len(held)
+    assert max(held) < 30_000

@@ -28,6 +28,7 @@ from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.schema import DataType
 
 log = structlog.get_logger()
 
@@ -59,7 +60,8 @@ def class_aggregator(
 
 
 def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: ScanCondition) -> Aggregator:
-    return ScanAggregator(partial(DeviceCursor, finder), scans, condition, finder.node.cluster.state.format)
+    cluster_format = finder.node.cluster.state.format
+    return ScanAggregator(partial(DeviceCursor, finder), scans, condition, cluster_format, finder.context.count_strings)
 
 
 def aggregator_of(
@@ -72,8 +74,10 @@ def aggregator_of(
     context = sources.context
     grid = Grid.of(windows)
     choice = SourceChoice(sources, plan, condition, grid)
-    # Between two blocks of windows, the rows of all series stay open.
-    stream_count = 1 if next(grid.blocks(max(1, len(plan.calls)))).count == grid.count else len(plan.wanted)
+    # Between two batches of windows, the rows of all series stay open.
+    is_one_batch = next(grid.blocks(max(1, len(plan.calls)))).count == grid.count
+    may_be_divided = grid.count > 1 and DataType.TEXT in plan.data_types
+    stream_count = 1 if is_one_batch and not may_be_divided else len(plan.wanted)
 
     def by_rows(at: int) -> Aggregator:
         begin = partial(scan_rows, sources, plan.series, choice.condition, [at], stream_count=stream_count)

@@ -54,7 +54,7 @@ class SeriesAggregator:
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """Aggregate up to the end of the windows. Points after it are kept for the next call."""
-        aggregates = PartialAggregates(self._data_type, grid, self._functions)
+        aggregates = PartialAggregates(self._data_type, grid, self._functions, count_strings=self._guard.count_strings)
         while (piece := self._ready or await self._next_piece()) is not None:
             self._guard.check()
             if isinstance(piece, WholePart):

@@ -3,7 +3,7 @@
 Both give a row for each group. The columns are the results of the calls, then the last time of the group (`__endTime`).
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from math import inf
@@ -13,13 +13,14 @@ import numpy as np
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.server.query.aggregate.aggregators import Aggregator
-from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.context import BatchTooLarge, Guard
 from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, merged
 from iotdb_cluster.server.query.functions.sql_types import stored_as, stored_type
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
-from iotdb_cluster.server.query.operators.streams import Computed, RowStream
+from iotdb_cluster.server.query.operators.streams import Computed, RowStream, Step
+from iotdb_cluster.server.query.operators.string_batches import fitting_steps
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range, value_test
 from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_column
 from iotdb_cluster.sql.expressions import Call, Expression
@@ -31,6 +32,16 @@ from iotdb_cluster.types.schema import DataType
 
 AggregatorFor = Callable[[AggregatePlan, Predicate | None], Aggregator]
 """Creates an aggregator for the points at which a condition is true."""
+
+
+def window_steps(guard: Guard, grid: Grid, columns: int, rows_of: Callable[[Grid], Awaitable[Rows]]) -> Iterator[Step]:
+    """Yield steps that compute so many columns for all windows, a batch of windows at a time."""
+
+    async def of_part(block: Grid, numbers: range) -> Rows:
+        return await rows_of(block.part(numbers))
+
+    for block in grid.blocks(columns):
+        yield from fitting_steps(guard, block.count, partial(of_part, block))
 
 
 def combine_aggregates(
@@ -50,13 +61,23 @@ def combine_aggregates(
     aggregator = aggregator_for(plan, condition)
 
     async def rows_of(block: Grid) -> Rows:
+        nonlocal aggregator
         guard.check()
-        columns = await results_of(aggregator_for, plan, condition, block, rules, await aggregator.aggregate(block))
+        try:
+            found = await aggregator.aggregate(block)
+        except BatchTooLarge:
+            # The parts of the block need the points that the readers have passed.
+            aggregator.close()
+            aggregator = aggregator_for(plan, time_range(block.first, grid.last, condition))
+            raise
+        columns = await results_of(aggregator_for, plan, condition, block, rules, found)
         lasts = block.lasts()
         return Rows(lasts if shows_last else block.starts(), (*columns, Column(lasts)))
 
-    steps = (partial(rows_of, block) for block in grid.blocks(len(plan.calls)))
-    return Computed((*plan.data_types, DataType.INT64), steps, aggregator.close)
+    def close() -> None:
+        aggregator.close()
+
+    return Computed((*plan.data_types, DataType.INT64), window_steps(guard, grid, len(plan.calls), rows_of), close)
 
 
 async def results_of(
@@ -111,19 +132,21 @@ async def aggregate_rows(
     """Aggregate rows batch by batch. `times` are those that the answer shows for the groups."""
     guard.check()
     types = [[stored_type(each, inputs[0].layout.kinds) for each in arguments_of(call)] for call in calls]
-    found = [accumulator(*each, groups, rules) for each in zip(calls, types, strict=True)]
-    for number, (open_rows, layout, feeds) in enumerate(inputs):
-        with closing(open_rows(groups.first, groups.last)) as stream:
-            while len(rows := await stream.next_rows()):
-                batch = Batch(rows, layout)
-                for feed, (call, arguments) in enumerate(feeds):
-                    guard.check()
-                    found[call].add(Rows(rows.times, tuple(map(batch.column, arguments, types[call]))), (number, feed))
-                    guard.track_memory(found[call], found[call].size_bytes)
-    columns = tuple([each.result() for each in found])
-    for each in found:
-        guard.track_memory(each, 0)
-    return Rows(times, (*columns, Column(groups.lasts)))
+    found = [accumulator(*each, groups, rules, None, guard.count_strings) for each in zip(calls, types, strict=True)]
+    try:
+        for number, (open_rows, layout, feeds) in enumerate(inputs):
+            with closing(open_rows(groups.first, groups.last)) as stream:
+                while len(rows := await stream.next_rows()):
+                    batch = Batch(rows, layout)
+                    for feed, (call, arguments) in enumerate(feeds):
+                        guard.check()
+                        columns = tuple(map(batch.column, arguments, types[call]))
+                        found[call].add(Rows(rows.times, columns), (number, feed))
+                        guard.track_memory(found[call], found[call].size_bytes)
+        return Rows(times, (*[each.result() for each in found], Column(groups.lasts)))
+    finally:
+        for each in found:
+            guard.track_memory(each, 0)
 
 
 def aggregate_batch(

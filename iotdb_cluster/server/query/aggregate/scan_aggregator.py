@@ -30,12 +30,14 @@ class ScanAggregator:
     _condition: ScanCondition
     _format: int
     """That of the cluster."""
+    _count_strings: Callable[[int], None] | None = None
+    """Learns by how many bytes the strings of the results grow."""
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """If the members of a class are kept apart, the result of a series has the windows of one after the other."""
         aggregates: dict[int, SeriesAggregates] = {}
         for planned in self._planned:
-            tables = [_table_of(column, grid) for column in planned.columns]
+            tables = [_table_of(column, grid, self._count_strings) for column in planned.columns]
             for scan in self._scans(planned, grid):
                 cursor = self._open_cursor(scan)
                 while cursor.has_more:
@@ -74,10 +76,10 @@ def pane_width(grid: Grid) -> int:
     return 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
 
 
-def _table_of(column: ScanColumn, grid: Grid) -> PartialAggregates:
+def _table_of(column: ScanColumn, grid: Grid, count_strings: Callable[[int], None] | None) -> PartialAggregates:
     size = column.groups_per_series
     cells = grid if size == 1 else Grid(size * grid.count)
-    return PartialAggregates(column.key[1], cells, column.functions, len(column.positions))
+    return PartialAggregates(column.key[1], cells, column.functions, len(column.positions), count_strings)
 
 
 class _Panes:

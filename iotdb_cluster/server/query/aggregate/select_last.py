@@ -1,6 +1,6 @@
 """SELECT LAST: a row for each series with its last point. Many series are read and formatted a column at a time."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import chain
@@ -13,6 +13,8 @@ from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.aggregate_scan import last_points
 from iotdb_cluster.server.query.functions.cast import decimal_text, decimal_texts
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.operators.streams import Step
+from iotdb_cluster.server.query.operators.string_batches import fitting_steps
 from iotdb_cluster.server.query.predicates import PointFilters, Predicate
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.scan.series_runs import SeriesRun
@@ -94,6 +96,13 @@ class LastSeries:
             type_names=object_array(cells.type_names)[cell_of],
         )
 
+    def part(self, numbers: range) -> "LastSeries":
+        """The series at some consecutive positions."""
+        if len(numbers) == len(self.table):
+            return self
+        own = np.arange(numbers.start, numbers.stop)
+        return LastSeries(self.table.take(own), self.group_of[own], self.names[own], self.type_names[own])
+
     def plan_of(self, group: GroupId) -> AggregatePlan:
         """`last_value` of each series of a data group."""
         if group not in self._plans:
@@ -127,10 +136,22 @@ def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
     return [_encoded(rules.path_text(device)) for device in devices]
 
 
-async def rows_of_few(
+def steps_of_few(
+    sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
+) -> Iterator[Step]:
+    """Yield steps that give a row for each series of a plan that has a point."""
+
+    async def rows_of(numbers: range) -> Rows:
+        series = plan.series[numbers.start : numbers.stop]
+        part = plan if len(series) == len(plan.series) else AggregatePlan.of_each(series, Function.LAST_VALUE)
+        return await _rows_of_few(sources, part, condition, rules, aliases)
+
+    return fitting_steps(sources.context, len(plan.series), rows_of)
+
+
+async def _rows_of_few(
     sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
 ) -> Rows:
-    """A row for each series of a plan that has a point."""
     times: list[int] = []
     cells: list[tuple[bytes, bytes, bytes]] = []
     for series, point in zip(plan.series, await last_points(sources, plan, condition), strict=True):
@@ -148,9 +169,17 @@ async def rows_of_few(
     return Rows(np.array(times, np.int64), tuple(columns))
 
 
-async def rows_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Rows:
-    """A row for each series that has a point. The condition may only concern the time."""
-    points = LastPoints(series.table)
+def steps_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Iterator[Step]:
+    """Yield steps that give a row for each series that has a point. The condition may only concern the time."""
+
+    async def rows_of(numbers: range) -> Rows:
+        return await _rows_of_many(sources, series.part(numbers), condition)
+
+    return fitting_steps(sources.context, len(series.table), rows_of)
+
+
+async def _rows_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Rows:
+    points = LastPoints(series.table, sources.context.count_strings)
     groups = sorted(set(series.group_of.tolist()))  # The first `np.unique` of a process would import `numpy.ma`.
     await gather([_find_in_group(sources, series, group, condition, points) for group in groups])
     texts = _texts_of(points)

@@ -1,7 +1,6 @@
 """Reads for the mirrored calls. Their callers look for a database in the group of its name, even if it is spread."""
 
 from collections.abc import Sequence
-from itertools import count
 
 from iotdb_cluster.cluster.datagroup.readers import RemoteReader
 from iotdb_cluster.errors import WrongGroup
@@ -47,8 +46,6 @@ class MirroredReads:
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node
-        self._query_ids = count(-1, -1)
-        """The queries of clients have positive ones."""
 
     async def series_of(self, group: GroupId, path: str) -> Sequence[TimeseriesSchema]:
         """The sorted matches in the databases whose names belong to a group, or in the spread one that has the path.
@@ -100,7 +97,7 @@ class MirroredReads:
 
     def _context(self) -> QueryContext:
         node = self._node.context
-        return QueryContext(next(self._query_ids), node.clock, node.settings, None, others=node.large_queries)
+        return QueryContext(0, node.clock, node.settings, None, others=node.large_queries)
 
 
 def _open_points(asked: OpenSeries, stream: RowStream, context: QueryContext) -> OpenPoints:

@@ -38,6 +38,7 @@ from iotdb_cluster.sql.statements import ConsistencyLevel
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.timeseries.read.extent import Extent
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageStrings, fitting_page
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
@@ -108,8 +109,16 @@ class Fragments:
         known = (paths.series_path(device, paths.WILDCARD) for device in series.devices)
         slots = {slot for path in known for slot in slots_here(self._node, member, path)}
         await check_readable(self._node, member, sorted(slots), context.deadline, is_strong=context.is_strong)
-        points, open_devices = LastPoints(series), partial(open_held_devices, self._node, member)
-        LastPointSearch(points, open_devices, request.first, request.last, context.check).run(np.arange(len(series)))
+        open_devices = partial(open_held_devices, self._node, member)
+
+        def first_points(limits: PageLimits) -> LastPoints:
+            """Each series counts as one cell."""
+            wanted = np.arange(limits.cells)
+            points = LastPoints(series.take(wanted), PageStrings(limits, len(wanted), len(wanted)).count)
+            LastPointSearch(points, open_devices, request.first, request.last, context.check).run(wanted)
+            return points
+
+        points = fitting_page(first_points, PageLimits(len(series), self._node.result_page_bytes))
         return encode_last_points(points, self._node.page_max_bytes)
 
     async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:

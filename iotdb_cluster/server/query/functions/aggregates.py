@@ -1,6 +1,6 @@
 """All aggregate functions over groups of rows. Rows arrive batch by batch, and most functions keep none of them."""
 
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 import numpy as np
@@ -150,11 +150,17 @@ class Accumulator(Protocol):
 
 
 def accumulator(
-    call: Call, types: Sequence[DataType], groups: Groups, rules: Rules, times: Times | None = None
+    call: Call,
+    types: Sequence[DataType],
+    groups: Groups,
+    rules: Rules,
+    times: Times | None = None,
+    count_strings: Callable[[int], None] | None = None,
 ) -> Accumulator:
     """The accumulator of a call whose arguments have these types.
 
     With `times`, the groups and the added rows have positions in the place of times, and these are the real ones.
+    `count_strings` learns of the growth of strings that `size_bytes` leaves out.
     """
     if call.name in _MOMENTS:
         return _Moments(call, groups)
@@ -162,20 +168,28 @@ def accumulator(
         return _PickedBy(call, types, groups, rules)
     if call.name in ("mode", "count_if"):
         return _Collected(call, types, groups)
-    return _Standard(call, types[0], groups, rules, times)
+    return _Standard(call, types[0], groups, rules, times, count_strings)
 
 
 class _Standard:
     size_bytes = 0
 
-    def __init__(self, call: Call, data_type: DataType, groups: Groups, rules: Rules, times: Times | None) -> None:
+    def __init__(
+        self,
+        call: Call,
+        data_type: DataType,
+        groups: Groups,
+        rules: Rules,
+        times: Times | None,
+        count_strings: Callable[[int], None] | None,
+    ) -> None:
         self._times = times
         self._is_duration = call.name == "time_duration"
         self._function = Function(call.name) if call.name in STANDARD else Function.COUNT
         self._rules = rules
         self._exact = text_of(call.arguments[0]) if must_be_exact(self._function, data_type, rules) else None
         functions = functions_for(self._function, data_type, is_exact=self._exact is not None)
-        self._all = PartialAggregates(data_type, groups, functions)
+        self._all = PartialAggregates(data_type, groups, functions, count_strings=count_strings)
         skips = prefers_nan(call.name, data_type) and not rules.nan_is_greatest
         self._numbers = PartialAggregates(data_type, groups, functions) if skips else None
 

@@ -4,7 +4,7 @@ Partial aggregates of different points can be combined. So points are aggregated
 Functions such as AVG follow from the combined result. NumPy does all work on points.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
 from itertools import repeat
@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.functions.runs import farthest
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs
-from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank
+from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
@@ -83,8 +83,15 @@ class PartialAggregates:
     """
 
     def __init__(
-        self, data_type: DataType, grid: Grid | Groups, functions: frozenset[Function], series: int = 1
+        self,
+        data_type: DataType,
+        grid: Grid | Groups,
+        functions: frozenset[Function],
+        series: int = 1,
+        count_strings: Callable[[int], None] | None = None,
     ) -> None:
+        """`count_strings` learns by how many bytes the strings of the results grow. It may raise to give them up."""
+        self._count_strings = count_strings if data_type is DataType.TEXT else None
         cells = series * grid.count
         self.data_type = data_type
         self.grid = grid
@@ -112,6 +119,17 @@ class PartialAggregates:
 
     def merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
         """Combine with the partial aggregates of other points. `at` are the positions in the arrays of this object."""
+        if self._count_strings is None:
+            self._merge(at, counts, first, last, found)
+            return
+        former_bytes = self._text_bytes_at(at)
+        self._merge(at, counts, first, last, found)
+        self._count_strings(self._text_bytes_at(at) - former_bytes)
+
+    def _text_bytes_at(self, at: Positions) -> int:
+        return sum([text_bytes_of(known[at]) for known in self.partials.values()])
+
+    def _merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
         seen = self.count[at] > 0
         self.count[at] += counts
         self._results.clear()

@@ -50,16 +50,21 @@ class Grid:
 
     def blocks(self, columns: int) -> Iterator["Grid"]:
         """Divide the windows into blocks that fit in memory with this number of columns."""
-        windows = self.windows
         most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
-        if windows is None or self.count <= most:
+        if self.count <= most:
             yield self
             return
         for number in range(0, self.count, most):
-            count = min(most, self.count - number)
-            start = windows.start + number * windows.step
-            end = min(windows.end, start + (count - 1) * windows.step + windows.unit - 1)
-            yield Grid(count, Windows(start, end, windows.unit, windows.step))
+            yield self.part(range(number, min(number + most, self.count)))
+
+    def part(self, numbers: range) -> "Grid":
+        """Some consecutive windows."""
+        windows = self.windows
+        if windows is None or len(numbers) == self.count:
+            return self
+        start = windows.start + numbers.start * windows.step
+        end = min(windows.end, start + (len(numbers) - 1) * windows.step + windows.unit - 1)
+        return Grid(len(numbers), Windows(start, end, windows.unit, windows.step))
 
     @property
     def overlaps(self) -> bool:

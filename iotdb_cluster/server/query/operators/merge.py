@@ -98,7 +98,8 @@ class MergeByTime:
             self.close()
             return empty_rows(self.data_types)
         # Series with different times need far more cells than they have points.
-        count = self._memory.share_of(1) // CELL_BYTES
+        # The caller may still hold the previous rows, so these get half of the share.
+        count = self._memory.share_of(1) // (2 * CELL_BYTES)
         times, self._times = self._times[:count], self._times[count:]
         until = int(times[-1])
         return join_by_time((each.take(until) for each in self._inputs), self._types, times)

@@ -9,7 +9,13 @@ from itertools import groupby, islice, product, repeat
 import numpy as np
 
 from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of, class_aggregator
-from iotdb_cluster.server.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
+from iotdb_cluster.server.query.aggregate.operators import (
+    AggregatorFor,
+    Input,
+    aggregate_rows,
+    combine_aggregates,
+    window_steps,
+)
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
 from iotdb_cluster.server.query.aggregate.source_choice import can_scan, has_many_series, uses_partial_aggregates
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
@@ -115,6 +121,8 @@ class AggregatePlanner:
         size = 0
         for scope in scopes:
             can_share = scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
+            # Strings have no known size, so they must not wait in memory.
+            can_share = can_share and DataType.TEXT not in _types_of(scope)
             own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
             if run and size + own > most:
                 yield tuple(run)
@@ -149,11 +157,11 @@ class AggregatePlanner:
             )
         assert self._merged is None, "the rows of a sample would pass for those of its class"
         rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
-        steps = (
-            partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())
-            for block in grid.blocks(len(scope.aggregates))
-        )
-        return Computed(_types_of(scope), steps)
+
+        async def of_block(block: Grid) -> Rows:
+            return await rows_of(Groups.of(block), block.lasts() if self._shows_last else block.starts())
+
+        return Computed(_types_of(scope), window_steps(self._context, grid, len(scope.aggregates), of_block))
 
     def _aggregators(self, grid: Grid) -> AggregatorFor:
         if self._merged is None:
@@ -167,7 +175,8 @@ class AggregatePlanner:
         weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
         others: Iterator[Column] = iter(())
         if scope.unweighted is not None:
-            others = iter((await all_rows(self._windows(scope.unweighted, block, inputs))).columns)
+            unweighted = materialize(self._windows(scope.unweighted, block, inputs), self._context)
+            others = iter((await all_rows(unweighted)).columns)
         columns = [weighted[place] if place in weighted else next(others) for place in range(len(scope.aggregates))]
         return Rows(lasts if self._shows_last else block.starts(), (*columns, Column(lasts)))
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from iotdb_cluster.server.query.context import BatchTooLarge
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
@@ -27,7 +28,7 @@ from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 _FEWER = 8
-"""After a refusal, a batch is repeated with so many times fewer devices."""
+"""After a refusal or too long strings, a batch is repeated with so many times fewer devices."""
 
 
 class DeviceBatches:
@@ -94,10 +95,12 @@ class DeviceBatches:
     async def _next_batch(self) -> Rows:
         offered = slice(self._done, min(len(self._scopes.devices), self._done + min(self._most, self._offers.count)))
         try:
-            batch = await self._source.read(offered)
+            with self._finder.context.batch(is_divisible=True):
+                batch = await self._source.read(offered)
             parts = [part._replace(rows=self._answer(part.scope, part.rows)) for part in batch.parts]
-        except ExpressionRefused:
-            # The refusal names a sample. Smaller batches close in on the device, which then fails under its own name.
+        except (ExpressionRefused, BatchTooLarge):
+            # A refusal names a sample. Smaller batches close in on the device, which then fails under its own name.
+            # A device whose strings are too long is also computed alone in the end, a few windows at a time.
             self._offers.count = (offered.stop - offered.start) // _FEWER
             return empty_rows(self._types)
         self._done += batch.device_count

@@ -26,7 +26,7 @@ from iotdb_cluster.server.query.scan.whole_devices import read_whole_devices, ro
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.columns.values import Values, text_bytes_of
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
 
@@ -81,7 +81,10 @@ class DeviceSource:
         """Read the first of the devices at some positions."""
         devices, class_of = self._scopes.devices[offered], self._scopes.class_of[offered]
         if self._has_partials:
-            return DeviceBatch(len(devices), await self._from_partials(devices, class_of))
+            results_by_class = await self._from_partials(devices, class_of)
+            columns = [column for part in results_by_class for column in part.rows.rows.columns]
+            share = sum([text_bytes_of(column.values) for column in columns]) / self._finder.node.result_page_bytes
+            return DeviceBatch(len(devices), results_by_class, share)
         whole = await read_whole_devices(self._finder, devices.tolist(), self.scans, self._scan_of_class[class_of])
         parts: list[ClassRows] = []
         for places, page in whole.pages:

@@ -7,7 +7,7 @@ from itertools import chain
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
-from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, rows_of_few, rows_of_many
+from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, steps_of_few, steps_of_many
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
@@ -205,7 +205,7 @@ class _Plan:
             if name.lower() not in _LAST_PLACES:
                 raise ExpressionRefused(f"SELECT LAST can be sorted by {', '.join(_LAST_PLACES)}, not by {name[:60]}")
             keys.append(SortColumn(_LAST_PLACES[name.lower()], key.descending))
-        return self._limited(materialize(stream, self._context, keys) if keys else stream)
+        return self._limited(self._sorted(stream, keys))
 
     def _last_point_steps(self) -> Iterable[Step]:
         bound, sources = self._bound, self._sources
@@ -213,11 +213,11 @@ class _Plan:
         condition = all_of(bound.times, scope.pushed[0])
         if bound.runs is not None:
             batches = (LastSeries.of(runs, scope.rules, scope.aliases) for runs in bound.runs)
-            return (partial(rows_of_many, sources, series, condition) for series in batches)
+            return (step for series in batches for step in steps_of_many(sources, series, condition))
         if len(scope.series) >= MANY_SERIES:
-            return [partial(rows_of_many, sources, scope.last_series, condition)]
+            return steps_of_many(sources, scope.last_series, condition)
         plan = scope.stored or AggregatePlan((), ())
-        return [partial(rows_of_few, sources, plan, condition, scope.rules, scope.aliases)]
+        return steps_of_few(sources, plan, condition, scope.rules, scope.aliases)
 
     def columns_apart(self) -> list[RowStream]:
         """DISABLE ALIGN: an independent stream for each column."""

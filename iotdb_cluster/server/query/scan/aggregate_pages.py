@@ -31,16 +31,16 @@ from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.columns.values import Values, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, between
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.page_reader import (
     PageLimits,
     PageReader,
+    PageStrings,
     TextsTooLong,
     empty_page,
     fitting_page,
-    text_bytes_of,
 )
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
@@ -79,10 +79,6 @@ def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: Pag
         if has_whole_windows and pages.reader.timeline.files.has_times(scan.first, scan.last):
             return FinishedWindows(pages, aggregation, limits, compute).page()
         return compute(scan.first, scan.last)
-
-
-def _tables_for(functions: ColumnFunctions, bins: Bins) -> dict[ColumnKey, GroupTable]:
-    return {key: GroupTable(key, wanted, bins) for key, wanted in functions.items()}
 
 
 class _Extent(NamedTuple):
@@ -134,6 +130,11 @@ class _PageAggregator:
         width, origin = self._aggregation.width, self._aggregation.origin
         return cheapest_source(self._functions, width, origin, hour, tests_values=self._filter is not None)
 
+    def _tables(self, functions: ColumnFunctions, bins: Bins, limits: PageLimits) -> dict[ColumnKey, GroupTable]:
+        """Empty tables. They raise `TextsTooLong` as soon as their strings exceed the page."""
+        strings = PageStrings(limits, len(bins), len(bins) * self._row_cells)
+        return {key: GroupTable(key, wanted, bins, count_strings=strings.count) for key, wanted in functions.items()}
+
     def _devices_in(self, group_count: int) -> int:
         """The number of devices in the first groups."""
         return int(np.append(self._group_starts, len(self._scan.devices))[group_count])
@@ -174,7 +175,7 @@ class _PageAggregator:
 
     def _exact_tables(self, parts: Positions, bins: Bins, grid: Grid, limits: PageLimits) -> _Tables:
         fill = partial(self._fill, parts, grid, limits)
-        tables = _tables_for(self._functions, bins)
+        tables = self._tables(self._functions, bins, limits)
         fill([*tables.values()])
         if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
             tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
@@ -235,7 +236,7 @@ class _PageAggregator:
         It reads from that end on, until each group has a row, and a point of each wanted column that its devices have.
         """
         functions = {key: wanted & of_end for key, wanted in self._functions.items() if wanted & of_end or key == ROW}
-        tables = _tables_for(functions, bins)
+        tables = self._tables(functions, bins, limits)
         columns = self._pages.columns
         kind_of = columns.kind_of[self._pages.in_request]
         kinds = [{ROW, *keys} for keys in columns.chosen]
@@ -289,7 +290,7 @@ class _PageAggregator:
             # The page may turn out to be useless, so it must not cost more than the one that replaces it.
             last = min(last, summaries[0].index.last)
         bins = Bins(self._group_of, group_count, grid.count)
-        tables = _tables_for(without_end_values(self._functions), bins)
+        tables = self._tables(without_end_values(self._functions), bins, limits)
         places = np.flatnonzero(self._group_of < group_count)
 
         def add_files(batch: FileBatch) -> None:

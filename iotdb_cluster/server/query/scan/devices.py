@@ -197,7 +197,7 @@ def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, co
     """Read a page from a member that may answer for its slots. Raises `SlotMoving` if one has left meanwhile."""
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))
-    limits = PageLimits(cells, text_bytes=half_response)
+    limits = PageLimits(cells, text_bytes=min(half_response, node.result_page_bytes))
     page = page_of_store(member.store, request.database, request.scan, limits, context.check)
     check_held(member, request.slots)
     check_known(member, request.slots, request.slot_count)

@@ -11,8 +11,9 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.device_pages import DevicePage, joined_pages
+from iotdb_cluster.storage.columns.values import text_bytes_of
 from iotdb_cluster.storage.timeseries.read.database_reader import Dependency
-from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader, text_bytes_of
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.types.devices import Aggregation
 from iotdb_cluster.types.spans import Span, intersection, spans_without

@@ -1,6 +1,6 @@
 """Collects partial aggregates for each group of devices and each window. Such a pair is called a bin."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 import numpy as np
@@ -9,7 +9,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, merged_times
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import Values, blank
+from iotdb_cluster.storage.columns.values import Values, blank, text_bytes_of
 from iotdb_cluster.types.devices import LOW_BITS, PartialFunction
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
@@ -86,8 +86,16 @@ class GroupTable:
     """
 
     def __init__(
-        self, key: ColumnKey, functions: Collection[PartialFunction], bins: Bins, *, splits_integers: bool = False
+        self,
+        key: ColumnKey,
+        functions: Collection[PartialFunction],
+        bins: Bins,
+        *,
+        splits_integers: bool = False,
+        count_strings: Callable[[int], None] = lambda size: None,
     ) -> None:
+        """`count_strings` learns by how many bytes the strings of the table grow. It may raise to give the table up."""
+        self._count_strings = count_strings
         self.key = key
         self.functions = functions
         self.needs_times = not _WITH_TIMES.isdisjoint(functions)
@@ -109,12 +117,19 @@ class GroupTable:
         if self.needs_times:
             np.minimum.at(self._min_time, places, found.first)
             np.maximum.at(self._max_time, places, found.last)
+        former_bytes = self._text_bytes_at(places)
         with np.errstate(over="ignore", invalid="ignore"):  # Infinity and NaN are valid results.
             for name in self._values:
                 self._add_values(name, places, found)
         if self._has_exact_sum:
             self._add_exact_sums(places, found)
         np.add.at(self.count, places, found.counts)
+        self._count_strings(self._text_bytes_at(places) - former_bytes)
+
+    def _text_bytes_at(self, places: Positions) -> int:
+        if self.key[1] is not DataType.TEXT:
+            return 0
+        return sum([text_bytes_of(values[merged_times([places])]) for values in self._values.values()])
 
     def _add_values(self, name: str, places: Positions, found: RunStatistics) -> None:
         known = self._values[name]

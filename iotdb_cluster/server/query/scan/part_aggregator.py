@@ -15,6 +15,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
+from iotdb_cluster.storage.columns.values import text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -58,6 +59,10 @@ class _Runs(NamedTuple):
 
     windows: Positions
     found: RunStatistics
+
+    @property
+    def text_bytes(self) -> int:
+        return sum(map(text_bytes_of, self.found.partials.values()))
 
 
 _NOTHING = np.empty(0, np.int64)
@@ -187,7 +192,8 @@ class PartAggregator:
             for at, runs in zip(missing, self._computed(chunk, grid, [tables[at] for at in missing]), strict=True):
                 found[at] = runs
                 if SHORTER * len(runs.windows) <= chunk.source.rows(chunk.number):
-                    kept.put(keys[at], runs, VALUE_BYTES * (5 + len(runs.found.partials)) * len(runs.windows))
+                    array_bytes = VALUE_BYTES * (5 + len(runs.found.partials)) * len(runs.windows)
+                    kept.put(keys[at], runs, array_bytes + runs.text_bytes)
         return [runs for runs in found if runs is not None]
 
     def _computed(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
@@ -342,6 +348,7 @@ def _batches(
             batch, found, runs = [], [], 0
         batch.append(chunk)
         found.append(runs_of(chunk))
-        runs += sum([len(each.windows) for each in found[-1]])
+        # A string counts as many runs as numbers would fit into it.
+        runs += sum([len(each.windows) + each.text_bytes // VALUE_BYTES for each in found[-1]])
     if batch:
         yield batch, found

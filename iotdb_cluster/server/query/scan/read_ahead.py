@@ -38,6 +38,8 @@ class ReadAhead:
         """The rows of a read between two times."""
         types = tuple([data_type for _, data_type in self._reads[number].columns])
         if not number:
+            # A round that was given up has left rows of other times.
+            self._ready.clear()
             self._done = 0
 
         def streams() -> Iterator[RowStream]:

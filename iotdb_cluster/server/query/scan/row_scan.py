@@ -45,7 +45,11 @@ def scan_rows(
     series, condition = [known[at] for at in needed], with_positions(condition, needed)
     order: list[int] = []
     remote: dict[GroupId, list[int]] = {}
-    for position, one in enumerate(series):
+    numbered = list(enumerate(series))
+    if len(series) > SERIES_OF_A_CALL:
+        # Files are sorted by path. In that order, the series of a row group find it in the cache.
+        numbered.sort(key=lambda each: each[1].path)
+    for position, one in numbered:
         (order if sources.is_local(one.group) else remote.setdefault(one.group, [])).append(position)
     filters = PointFilters(condition)
     is_tested = filters.are_enough(len(series))

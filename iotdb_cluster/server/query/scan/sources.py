@@ -131,8 +131,10 @@ class RemoteRows:
         max_bytes = memory.share_of(len(series))
         # Nodes up to 0.9.0 ignore `max_bytes`, so the rows are limited, too.
         count = min(batch_rows(limit), max_bytes // (CELL_BYTES * (1 + wanted)))
+        # The reader has an id of its own, so that it can be closed while the query goes on.
+        query_id = next(sources.node.remote_query_ids)
         self._request = RowsRequest(
-            group, context.consistency, 0, asked, wanted, test, limit, count, me, context.id, max_bytes
+            group, context.consistency, 0, asked, wanted, test, limit, count, me, query_id, max_bytes
         )
         self._open: tuple[Node, int] | None = None
         self._has_begun = False
@@ -152,8 +154,9 @@ class RemoteRows:
         return empty_rows(self.data_types)
 
     def close(self) -> None:
-        """Ask for no more pages. `Sources.close` closes the reader on the other node."""
+        """Ask for no more pages, and close the reader on the other node."""
         self._open = None
+        self._sources.close_reader(self._request.query_id)
 
     def _taken(self, member: Node, page: RowsPage) -> Rows:
         """Unpack the rows of a page, and keep the reader of the next page."""
@@ -171,8 +174,8 @@ class Sources:
         self.members = finder.members
         self.stream_count = 1
         """So many streams of the answer are read side by side. They share the memory for readers."""
-        self._asked: set[tuple[GroupId, Node]] = set()
-        """The members on other nodes that may have a reader of this query open."""
+        self._asked: dict[int, list[tuple[Node, GroupId]]] = {}
+        """The members on other nodes that may have a reader of this query open, by the id in its request."""
 
     def is_local(self, group: GroupId) -> bool:
         """True if the query reads the series of a data group on this node."""
@@ -180,13 +183,18 @@ class Sources:
 
     async def open_reader(self, member: Node, request: RowsRequest) -> RowsPage:
         """Open a reader on another node. Returns its first page."""
-        was_asked = (request.group, member) in self._asked
-        self._asked.add((request.group, member))
+        asked = self._asked.setdefault(request.query_id, [])
+        asked.append((member, request.group))
         page = await self.node.calls.open_rows(member, request)
-        if page.reader is None and not was_asked:
+        if page.reader is None:
             # The first page has all rows, so the member keeps no reader open.
-            self._asked.discard((request.group, member))
+            asked.pop()
         return page
+
+    def close_reader(self, query_id: int) -> None:
+        """Close what `open_reader` may have opened for the request with this id."""
+        for member, group in dict.fromkeys(self._asked.pop(query_id, ())):
+            self.node.calls.end_query(member, group, query_id)
 
     def read(self, series: KnownSeries, condition: Filter | None) -> SeriesReader:
         """Open a series of this node."""
@@ -254,9 +262,8 @@ class Sources:
 
     def close(self) -> None:
         """Close the readers on other nodes."""
-        asked, self._asked = self._asked, set()
-        for group, member in sorted(asked, key=lambda pair: (pair[0], pair[1].identifier)):
-            self.node.calls.end_query(member, group, self.context.id)
+        for query_id in list(self._asked):
+            self.close_reader(query_id)
 
     def _member(self, group: GroupId) -> DataGroupMember:
         member = self.members.find(group)

@@ -13,6 +13,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import text_bytes_of
 from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
 
@@ -72,9 +73,9 @@ async def read_whole_devices(
     """
     count = len(devices)
     waiting = np.arange(count)
-    cells = 0
+    cells = text_bytes = 0
     pages: list[tuple[Positions, DevicePage]] = []
-    while len(waiting) and cells < BATCH_CELLS:
+    while len(waiting) and cells < BATCH_CELLS and text_bytes < finder.node.result_page_bytes:
         number = scan_of[waiting[0]]
         (alike,) = (scan_of[waiting] == number).nonzero()
         scan = replace(scans[number], devices=list(map(devices.__getitem__, waiting[alike].tolist())))
@@ -88,6 +89,8 @@ async def read_whole_devices(
         waiting = np.delete(waiting, alike[places])
         waiting = waiting[waiting < count]
         cells += len(page.times) * (1 + len(page.columns))
+        if len(waiting):
+            text_bytes += sum([text_bytes_of(column.values) for column in page.columns.values()])
         pages.append((asked, page))
     count = int(waiting[0]) if len(waiting) else count
     return WholeDevices(count, [(asked[asked < count], page) for asked, page in pages if asked[0] < count])

@@ -22,7 +22,7 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
 from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW
 
@@ -34,6 +34,7 @@ class WindowReader:
         self._planner = QueryPlanner(node, context, RULES)
         self._statements = StatementCache()
         """The parts of a run would displace the statements of clients from the cache of the node."""
+        self._page_bytes = min(PAGE_BYTES, node.result_page_bytes)
         self._schedule = statement.schedule
         self._grouping = statement.query.grouping
 
@@ -54,10 +55,12 @@ class WindowReader:
         self.context.begin_call()
         answer, pages, size_bytes = self._planner.answer(bound), [], 0
         try:
-            while len(rows := await answer.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+            while len(rows := await answer.pages[0].page(PAGE_ROWS, self._page_bytes)):
                 pages.append(rows)
                 size_bytes += rows.size_bytes
                 self.context.track_memory(pages, size_bytes)
+                results = rows.columns[len(bound.scopes[0].labels) :]
+                self.context.count_strings(sum([text_bytes_of(column.values) for column in results]))
                 self.context.begin_call()
         finally:
             self.context.track_memory(pages, 0)

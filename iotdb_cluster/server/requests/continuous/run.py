@@ -11,9 +11,10 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, BatchTooLarge, QueryContext
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.string_batches import PARTS_OF_A_BATCH
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.parts import patterns_of
@@ -59,6 +60,8 @@ class ContinuousQueryRun:
         # The windows have ended by the agreed time. A clock that is behind must not cut their last values short.
         context.present = GREATEST_TIME
         self._context = context
+        self._window_count = 0
+        """The most windows that the next attempt takes."""
         context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
@@ -72,10 +75,16 @@ class ContinuousQueryRun:
         return RunTargets(self._query, self._select, catalog, self._reader, self._node.cluster.ready_state())
 
     async def compute(self, pending: range) -> RunResult:
-        """Compute the first of the pending windows. If a source or target is widened meanwhile, begin again."""
+        """Compute the first of the pending windows.
+
+        Begin again if a source or target is widened meanwhile, and with fewer windows if their strings are too long.
+        """
+        self._window_count = len(pending)
         while True:
             try:
                 return await self._compute(pending)
+            except BatchTooLarge:
+                self._window_count = max(1, self._window_count // PARTS_OF_A_BATCH)
             except TypeChanged:
                 # The local members must have applied the change before the series are looked up again.
                 self._reader = WindowReader(self._node, self._context, self._statement)
@@ -86,6 +95,8 @@ class ContinuousQueryRun:
             self._node, self._query, self._statement, self._reader, targets.selected, pending
         )
         windows = await self._first_windows(pending, targets, empty.trusted) if len(pending) > 1 else pending
+        windows = windows[: self._window_count]
+        self._window_count = len(windows) or self._window_count
         empty.note_skipped(range(pending.start, windows.start))
         parts = await targets.bind(windows or range(1))
         if targets.too_narrow:
@@ -96,7 +107,8 @@ class ContinuousQueryRun:
         mixes = self._losses_by_mixed_devices(parts, windows)
         update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows, empty)
         while windows and parts:
-            parts += await update.compute(parts.pop())
+            with self._context.batch(is_divisible=len(windows) > 1):
+                parts += await update.compute(parts.pop())
         if targets.left_out and all(copy.selected[0] in targets.left_out for copy in copies):
             # Nothing goes on anyway. So the windows stay pending, and expiry waits for them.
             raise ExpressionRefused(targets.describe_left_out())

@@ -137,10 +137,8 @@ class Statements:
         self.queries.add(query, is_urgent=is_urgent)
 
         async def begin() -> tuple[int, Answer, Sequence[Rows]]:
-            # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
             if query.answer is not None:
-                for pages in query.answer.pages:
-                    pages.close()
+                query.answer.close()
             differences = await DialectComparison(self._node, session).of_statement(statement, text)
             answer = await self._answer(statement, text, context, session, differences)
             if differences:

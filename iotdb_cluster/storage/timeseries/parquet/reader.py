@@ -20,7 +20,7 @@ from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
-from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
+from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
 from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signature
@@ -214,6 +214,28 @@ class FileReader:
             return column.slice(part.first_row, part.first_row + part.rows)
         return self._sliced(part, position, keep=keep)
 
+    def first_texts(self, part: Part, measurement: str, low: int, high: int, max_bytes: int) -> Column:
+        """Return the strings of a part from its row `low` on. They may end before `high`, once they exceed `max_bytes`.
+
+        They do if the row group is too long for the cache, because its other strings would be kept for nothing.
+        """
+        fits_cache = self.index.text_bytes(part.row_group) <= self._access.cache.limit_bytes
+        if fits_cache or self.index.is_sparse or not self._has_long_texts(part.row_group):
+            return self.column(part, measurement, keep=True).slice(low, high)
+        key = measurement, DataType.TEXT
+        pieces = []
+        size_bytes = 0
+        row = -part.first_row
+        # All batches are read, because only their total shows that no row was skipped.
+        for table in self._batches(part.row_group, [self._leaf_of_texts(self.index.columns[measurement][0])]):
+            begin, end = max(low - row, 0), min(high - row, len(table))
+            if begin < end and size_bytes <= max_bytes:
+                column = column_from_arrow(table.column(0), DataType.TEXT)
+                pieces.append(({key: column}, begin, end))
+                size_bytes += text_bytes_of(column.values[begin:end])
+            row += len(table)
+        return Column(*joined_column(pieces, key))
+
     def is_filled(self, part: Part, measurement: str) -> bool:
         """True if the series has a value in every row of a part."""
         return self.index.fill_of(part, measurement) == Fill.ALL
@@ -368,12 +390,15 @@ class FileReader:
     def _has_long_texts(self, row_group: int) -> bool:
         return self.index.text_bytes(row_group) > LONG_TEXT_BYTES
 
+    def _leaf_of_texts(self, position: int) -> int:
+        return self.index.leaves[position] if self.index.form is FileForm.SCALED else position
+
     def _long_texts(self, row_group: int, positions: list[int]) -> dict[int, Column]:
         """Decode those of some columns that have strings, in batches."""
         keys = {at: self.index.keys[at - len(FIXED_COLUMNS)] for at in positions if self._type_at(at) is DataType.TEXT}
         if not keys:
             return {}
-        leaves = [self.index.leaves[at] if self.index.form is FileForm.SCALED else at for at in keys]
+        leaves = [*map(self._leaf_of_texts, keys)]
         pieces = []
         for table in self._batches(row_group, leaves):
             columns = [column_from_arrow(array, DataType.TEXT) for array in table.columns]

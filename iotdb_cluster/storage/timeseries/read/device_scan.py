@@ -24,11 +24,10 @@ from iotdb_cluster.storage.timeseries.read.page_extent import page_extent
 from iotdb_cluster.storage.timeseries.read.page_reader import (
     PageLimits,
     PageReader,
-    TextsTooLong,
+    PageStrings,
     empty_page,
     fitting_page,
     kept_rows,
-    text_bytes_of,
 )
 from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
 from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
@@ -105,7 +104,8 @@ class DeviceScanner:
         cells = columns.widths * np.arange(1, len(scan.devices) + 1)
         count = max(1, int(cells.searchsorted(limits.cells, "right")))
         series = columns.series(np.arange(count), [[ROW, *keys] for keys in columns.chosen])
-        points, rows = LastPoints(series), np.flatnonzero(series.key_of == 0)
+        points = LastPoints(series, PageStrings(limits, count, int(cells[count - 1])).count)
+        rows = np.flatnonzero(series.key_of == 0)
         search = LastPointSearch(points, self.open_devices, scan.first, scan.last, self.check, columns.row_rule)
         search.run(np.arange(len(series)), decided_by=rows[series.device_of])
         has_row, times = points.is_found[rows], points.times[rows]
@@ -117,8 +117,6 @@ class DeviceScanner:
             values[series.device_of[own]] = points.values[key[1]][own]
             valid[series.device_of[own]] = True
             found[key] = kept_rows(values, valid, has_row)
-        if count > 1 and sum(text_bytes_of(column.values) for column in found.values()) > limits.text_bytes:
-            raise TextsTooLong(int(cells[count - 1]))
         return DevicePage(has_row.astype(ENDS), times[has_row], found)
 
 

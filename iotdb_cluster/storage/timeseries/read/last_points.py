@@ -11,7 +11,7 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.series_table import ROW, SeriesTable
-from iotdb_cluster.storage.columns.values import TIME, Values, blank
+from iotdb_cluster.storage.columns.values import TIME, Values, blank, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     DEVICE,
@@ -37,8 +37,10 @@ _LAST_VALUE = ("last",)
 class LastPoints:
     """The last point of each series of a table, as far as it was found. Where `is_found` is false, nothing counts."""
 
-    def __init__(self, series: SeriesTable) -> None:
+    def __init__(self, series: SeriesTable, count_strings: Callable[[int], None] = lambda size: None) -> None:
+        """`count_strings` learns by how many bytes the found strings grow. It may raise to stop the search."""
         self.series = series
+        self._count_strings = count_strings
         self.is_found = np.zeros(len(series), np.bool_)
         self.times = np.zeros(len(series), TIME)
         types = {data_type for _, data_type in series.keys}
@@ -49,7 +51,13 @@ class LastPoints:
         """Take over the points of another table, whose series are at these positions here."""
         self.is_found[positions], self.times[positions] = other.is_found, other.times
         for data_type, values in other.values.items():
-            self.values[data_type][positions] = values
+            self.put_values(positions, values, data_type)
+
+    def put_values(self, positions: Positions, values: Values, data_type: DataType) -> None:
+        known = self.values[data_type]
+        if data_type is DataType.TEXT:
+            self._count_strings(text_bytes_of(values) - text_bytes_of(known[positions]))
+        known[positions] = values
 
 
 class _Wanted(NamedTuple):
@@ -214,7 +222,7 @@ class LastPointSearch:
         later = wanted[is_later]
         points.is_found[later] = True
         points.times[later] = times[is_later]
-        points.values[data_type][later] = values[is_later]
+        points.put_values(later, values[is_later], data_type)
 
 
 def _last_row_counts(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.storage.columns.coded_texts import text_lengths
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.frames import Column, Mask, last_of_equal, ranges
 from iotdb_cluster.storage.columns.runs import Positions
@@ -30,9 +30,12 @@ from iotdb_cluster.storage.timeseries.read.untested_bands import UntestedBands
 from iotdb_cluster.storage.timeseries.read.visible_cells import existing_rows, visible_columns
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+
+Page = TypeVar("Page")
 
 _SHRINK = 4
-"""If the strings of a page are too long, it is read again with a fraction of its rows."""
+"""If the strings in a page of aggregates or newest rows are too long, it is read again with a fraction of its rows."""
 
 _NARROWED_PAGES = 16
 """The parts for so many pages are narrowed at first, and so many times more in each further step."""
@@ -60,7 +63,22 @@ class TextsTooLong(Exception):
         self.cells = max(1, cells // _SHRINK)
 
 
-def fitting_page(read: Callable[[PageLimits], DevicePage], limits: PageLimits) -> DevicePage:
+class PageStrings:
+    """Counts the strings of a page with so many `cells` while they are found. A single row may have any size."""
+
+    def __init__(self, limits: PageLimits, rows: int, cells: int) -> None:
+        self._left_bytes = limits.text_bytes
+        self._can_shrink = rows > 1 and limits.cells > 1
+        self._cells = min(cells, limits.cells)
+
+    def count(self, size_bytes: int) -> None:
+        """Add more bytes. Raises `TextsTooLong` beyond the limit."""
+        self._left_bytes -= size_bytes
+        if self._left_bytes < 0 and self._can_shrink:
+            raise TextsTooLong(self._cells)
+
+
+def fitting_page(read: Callable[[PageLimits], Page], limits: PageLimits) -> Page:
     """Read a page, with fewer and fewer cells as long as its strings are too long."""
     while True:
         try:
@@ -92,10 +110,6 @@ class PageReader:
         self.in_request = _positions_in(scan.devices, reader.devices)
         """For each device of the reader, its position in the request."""
 
-    def page(self, parts: Positions, limits: PageLimits) -> DevicePage:
-        """The first rows of some parts that pass the condition. Parts that share rows must be given together."""
-        return fitting_page(partial(self._page, parts), limits)
-
     def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
         """All rows of some parts. The `counts` of each page begin with the first device of the request."""
         while len(parts):
@@ -112,7 +126,8 @@ class PageReader:
         parts = parts[self.in_request[parts[:, DEVICE]] >= device]
         return between(parts, np.where(self.in_request[parts[:, DEVICE]] == device, time, LEAST_TIME), GREATEST_TIME)
 
-    def _page(self, parts: Positions, limits: PageLimits) -> DevicePage:
+    def page(self, parts: Positions, limits: PageLimits) -> DevicePage:
+        """The first rows of some parts that pass the condition. Parts that share rows must be given together."""
         row_filter = self.columns.filter
         if row_filter is None:
             parts, end = self._first_exact_parts(parts, limits.cells)
@@ -209,8 +224,11 @@ class PageReader:
         for chunk, own, own_targets in zip(chunks, rows, np.split(targets, np.cumsum([*map(len, rows)])), strict=False):
             self.check()
             self._copy(chunk, own[own_targets < count], own_targets[own_targets < count], builder)
-            if count > 1 and builder.text_bytes > limits.text_bytes:
-                raise TextsTooLong(count * int(self.columns.widths[devices[-1]]))
+            if (fitting := builder.keep_fitting(limits.text_bytes)) < count:
+                count = fitting
+                end = _Position(int(devices[count]), int(times[count]))
+                devices, times = devices[:count], times[:count]
+                chosen = self.columns.of_devices(devices[last_of_equal(devices)])
         if self.columns.filter is not None:
             builder.keep_passing(self.columns.filter)
         return devices[builder.exists], times[builder.exists], builder.columns(chosen), end
@@ -273,13 +291,29 @@ class _PageBuilder:
         self.values = {key: blank(count, key[1]) for key in keys}
         self._valid = {key: np.zeros(count, np.bool_) for key in keys}
         self.exists = np.zeros(count, np.bool_)
-        self.text_bytes = 0
+        self._text_sizes = np.zeros(count, np.int64)
+        self._text_bytes = 0
 
     def put(self, key: ColumnKey, rows: Positions | slice, values: Values) -> None:
         self.values[key][rows] = values
         self._valid[key][rows] = True
         self.exists[rows] = True
-        self.text_bytes += text_bytes_of(values)
+        if key[1] is DataType.TEXT:
+            lengths = text_lengths(Column(values))
+            self._text_sizes[rows] += lengths
+            self._text_bytes += int(lengths.sum())
+
+    def keep_fitting(self, text_bytes: int) -> int:
+        """Drop the last rows until the strings of the others have at most this size. Returns the rows that are left."""
+        if self._text_bytes > text_bytes:
+            count = max(1, int(self._text_sizes.cumsum().searchsorted(text_bytes, "right")))
+            # A slice would keep the strings of the dropped rows.
+            self.values = {key: values[:count].copy() for key, values in self.values.items()}
+            self._valid = {key: valid[:count] for key, valid in self._valid.items()}
+            self.exists = self.exists[:count]
+            self._text_sizes = self._text_sizes[:count]
+            self._text_bytes = int(self._text_sizes.sum())
+        return len(self.exists)
 
     def keep_passing(self, row_filter: RowFilter) -> None:
         """Let only the rows exist that pass a filter."""
@@ -327,10 +361,6 @@ def kept_rows(values: Values, valid: Mask, keep: Mask) -> Column:
     if not keep.all():
         values, valid = values[keep], valid[keep]
     return Column(values, None if valid.all() else valid)
-
-
-def text_bytes_of(values: Values) -> int:
-    return sum(map(len, values)) if values.dtype.hasobject else 0
 
 
 def empty_page(devices: int) -> DevicePage:

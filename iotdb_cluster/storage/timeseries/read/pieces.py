@@ -7,11 +7,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.coded_texts import CodedTexts, text_lengths
+from iotdb_cluster.storage.columns.coded_texts import text_lengths
 from iotdb_cluster.storage.columns.filters import may_match
 from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
-from iotdb_cluster.storage.columns.values import Times, Value, Values, python_value
+from iotdb_cluster.storage.columns.sparse import SparseColumn
+from iotdb_cluster.storage.columns.values import Times, Value, Values, blank, python_value
 from iotdb_cluster.storage.timeseries.parquet.format import Part
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
@@ -66,11 +67,30 @@ class WholePart:
         return self.reader.column(self.part, self.measurement).present(self.reader.times(self.part, keep=True))
 
     def rows_between(self, first: int, last: int, *, keep: bool) -> tuple[Times, Column]:
-        """The rows between two times, both included. The times stay cached, because other series have the same."""
+        """The rows between two times, both included."""
+        times, low = self._times_between(first, last)
+        return times, self.reader.column(self.part, self.measurement, keep=keep).slice(low, low + len(times))
+
+    def texts_between(self, first: int, last: int, max_bytes: int) -> tuple[Points, int | None]:
+        """The first strings between two times, up to `max_bytes`. If rows are left, also the time of the next one."""
+        times, low = self._times_between(first, last)
+        if not len(times):
+            return Points(times, blank(0, DataType.TEXT)), None
+        column = self.reader.first_texts(self.part, self.measurement, low, low + len(times), max_bytes)
+        if isinstance(column, SparseColumn):
+            # It would otherwise make a cell for each row.
+            present = column.present(times)
+            times, column = present.times, Column(present.values)
+        sizes = (text_lengths(column) + TEXT_POINT_BYTES) * (True if column.valid is None else column.valid)
+        count = max(1, int(sizes.cumsum().searchsorted(max_bytes, "right")))
+        return column.slice(0, count).present(times[:count]), int(times[count]) if count < len(times) else None
+
+    def _times_between(self, first: int, last: int) -> tuple[Times, int]:
+        """The times in a range, and the row of the first one. They stay cached, because other series have the same."""
         times = self.reader.times(self.part, keep=True)
         low = int(times.searchsorted(max(first, self.min_time), "left"))
         high = int(times.searchsorted(min(last, self.max_time), "right"))
-        return times[low:high], self.reader.column(self.part, self.measurement, keep=keep).slice(low, high)
+        return times[low:high], low
 
     def last_between(self, first: int, last: int, *, keep: bool) -> tuple[int, Value] | None:
         """The last point between two times, both included. They must overlap with the part."""
@@ -110,22 +130,16 @@ class Segment:
         source = self.source
         if isinstance(source, Points):
             return source, None
-        if self.whole and not source.is_text:
-            return source.points(), None
-        # Other devices of the row group, or the next range of time, may follow.
-        times, column = source.rows_between(self.first, self.last, keep=True)
         rest = None
         if source.is_text:
-            if not isinstance(column, CodedTexts):
-                # A sparse column would otherwise make a cell for each row.
-                present = column.present(times)
-                times, column = present.times, Column(present.values)
-            sizes = (text_lengths(column) + TEXT_POINT_BYTES) * (True if column.valid is None else column.valid)
-            count = max(1, int(sizes.cumsum().searchsorted(max_bytes, "right")))
-            if count < len(times):
-                rest = replace(self, first=int(times[count]))
-                times, column = times[:count], column.slice(0, count)
-        points = column.present(times)
+            points, next_time = source.texts_between(self.first, self.last, max_bytes)
+            rest = None if next_time is None else replace(self, first=next_time)
+        elif self.whole:
+            return source.points(), None
+        else:
+            # Other devices of the row group, or the next range of time, may follow.
+            times, column = source.rows_between(self.first, self.last, keep=True)
+            points = column.present(times)
         # A slice would keep the whole column.
         return Points(points.times.copy(), points.values.copy()), rest
 

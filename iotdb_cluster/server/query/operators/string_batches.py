@@ -1,0 +1,31 @@
+"""Computes results in batches that fit into memory, although their strings have no known length before."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+
+from iotdb_cluster.server.query.context import BatchTooLarge, Guard
+from iotdb_cluster.server.query.operators.streams import Step
+from iotdb_cluster.server.query.rows import Rows, empty_rows
+
+PARTS_OF_A_BATCH = 4
+"""A batch whose strings are too long is divided into so many."""
+
+
+def fitting_steps(guard: Guard, count: int, rows_of: Callable[[range], Awaitable[Rows]]) -> Iterator[Step]:
+    """Yield steps that compute so many windows or series in order. Run each step before you take the next one.
+
+    The first step tries all at once. A step whose strings grow too long gives no rows, and its parts follow.
+    """
+    waiting = [range(count)]
+
+    async def step(numbers: range) -> Rows:
+        try:
+            with guard.batch(is_divisible=len(numbers) > 1):
+                return await rows_of(numbers)
+        except BatchTooLarge:
+            size = -(-len(numbers) // PARTS_OF_A_BATCH)
+            waiting.extend(numbers[low : low + size] for low in reversed(range(0, len(numbers), size)))
+            return empty_rows(())
+
+    while waiting:
+        yield partial(step, waiting.pop())
