@@ -64,6 +64,7 @@ WORKLOADS = {
     "records": Workload(writes.records, (1, 3), ("release", "iotdb")),
     "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
     "senders": Workload(senders.senders, (1, 3), ("release", "python", "influxdb")),
+    "senders_3": Workload(senders.senders, (3,), release_nodes=3),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
     "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
     "costs": Workload(costs.costs, beside=("release", "python")),
