@@ -25,6 +25,7 @@ from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.encoding.local_time import machine_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable
+from iotdb_cluster.types.helpers.sizes import GIB
 from iotdb_cluster.types.messages.wording import counted
 
 Texts = list[str] | None
@@ -69,7 +70,7 @@ def import_(
     bad_rows: Annotated[Path | None, _option("FILE", "Set rows aside that cannot be read, with the reason.")] = None,
     max_unpacked: Annotated[
         float, typer.Option(metavar="GB", min=0, max=1e9, help="Limit for unpacked archives.")
-    ] = UNPACKED_MAX_BYTES / 10**9,
+    ] = UNPACKED_MAX_BYTES / GIB,
     resume: Annotated[bool, typer.Option("--resume", help="Continue an import that was interrupted.")] = False,
     verify: Annotated[
         bool, typer.Option("--verify", help="Only compare the files with the cluster; exit with 1 if they differ.")
@@ -129,7 +130,7 @@ def import_(
             zone,
             log_in,
             bad_rows,
-            int(max_unpacked * 10**9),
+            int(max_unpacked * GIB),
             new_unit_session=unit_session,
             dry_run=dry_run,
             resume=resume,

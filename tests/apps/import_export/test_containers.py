@@ -108,8 +108,8 @@ def test_a_directory_of_parquet_files_is_one_table(tmp_path):
 
 @pytest.mark.parametrize("pack", [gzip.compress, lambda content: zipped(a=content)])
 def test_an_archive_may_not_unpack_beyond_the_limit(read, pack):
-    with pytest.raises(RequestError, match="unpacks to more than 0.001 GB; .* --max-unpacked"):
-        read(pack(CSV + b"\n" * 2_000_000), unpacked_max_bytes=10**6)
+    with pytest.raises(RequestError, match="unpacks to more than 1.0 MB; .* --max-unpacked"):
+        read(pack(CSV + b"\n" * 2_000_000), unpacked_max_bytes=2**20)
 
 
 @pytest.mark.parametrize(

@@ -23,12 +23,13 @@ from iotdb_cluster.apps.import_export.importer.sources.decompression import (
     xz_chunks,
 )
 from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.types.helpers.sizes import GIB, size_text
 from iotdb_cluster.types.messages.remedies import NO_TSFILES
 
 TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")
 
-UNPACKED_MAX_BYTES = 20 * 10**9
+UNPACKED_MAX_BYTES = 20 * GIB
 """The default limit for everything that one import unpacks."""
 CHUNK_BYTES = 1024 * 1024
 WORKBOOK_PART = "xl/workbook.xml"
@@ -93,7 +94,7 @@ class Spool:
         self._unpacked_bytes += size
         if self._unpacked_bytes > self._max_bytes:
             raise ValueRefused(
-                f"{name}: unpacks to more than {self._max_bytes / 10**9:g} GB; unpack it first, or raise --max-unpacked"
+                f"{name}: unpacks to more than {size_text(self._max_bytes)}; unpack it first, or raise --max-unpacked"
             )
 
     def unpack(self, name: str, chunks: Iterable[bytes]) -> Path:

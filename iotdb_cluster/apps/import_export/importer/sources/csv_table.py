@@ -30,7 +30,7 @@ RECORD_MAX_BYTES = 16 * 1024 * 1024
 
 csv.field_size_limit(2 * RECORD_MAX_BYTES)
 
-NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MiB)"
+NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MB)"
 
 
 class Section(NamedTuple):
