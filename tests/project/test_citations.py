@@ -35,7 +35,7 @@ QUOTED_BY_RELEASES = {
         "The files of an earlier node",
     ],
     "security.md": ["Switching a running cluster"],
-    "sql.md": ["Time-weighted aggregates"],
+    "sql.md": ["Long queries", "Time-weighted aggregates"],
     "thrift.md": ["The secret and TLS"],
 }
 """The headings that released messages quote. A user of an earlier release may read today's manual."""

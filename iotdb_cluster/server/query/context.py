@@ -14,7 +14,6 @@ from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT
-from iotdb_cluster.types.messages.slow_queries import ORDER_HISTORY_ADVICE
 from iotdb_cluster.types.precision import Precision
 
 CONSISTENCY_STRONG = "strong"
@@ -201,7 +200,7 @@ class QueryContext:
         if self.deadline.has_passed(now_ms):
             raise QueryTooLong(
                 f"no rows within {self._timeout_ms} ms ({QUERY_TIMEOUT} or the client's timeout): "
-                f"ask for less at once. {ORDER_HISTORY_ADVICE}"
+                "ask for less at once, or see 'Long queries' in docs/sql.md"
             )
 
     def track_memory(self, owner: object, size_bytes: int) -> None:

@@ -19,7 +19,6 @@ from iotdb_cluster.system.ballast import free_bytes_of_node
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.messages.slow_queries import ORDER_HISTORY_ADVICE
 
 log = structlog.get_logger()
 
@@ -236,7 +235,7 @@ class QueryGuard:
                 self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left"))
             elif now_s >= self._step_ends_at_s:
                 limit = f"query_timeout_ms ({self._watchdog.settings.query_timeout_ms})"
-                self.stop(StatementTimedOut(f"{limit}: select less. {ORDER_HISTORY_ADVICE}"))
+                self.stop(StatementTimedOut(f"{limit}: select less, or see 'Long queries' in docs/sql.md"))
             self._check_statement_timeout(now_s)
             # An interrupt is lost if it comes just before the engine begins, so each check repeats it.
             if self._reason is not None:
