@@ -56,14 +56,15 @@ def test_a_name_without_a_possible_time_is_no_generation(original, tmp_path, tim
 
 def test_repeated_long_strings_are_refused_beyond_the_limit_that_an_option_raises(server, tmp_path):
     with server.session() as session:
-        session.insert_tablet("root.long.d", ["t"], ["TEXT"], range(200), [["x" * 100_000] * 200])
+        # Only a file with several columns has row groups of 16 MB.
+        session.insert_tablet("root.long.d", list("abcd"), ["TEXT"] * 4, range(5), [["x" * 1_000_000] * 5] * 4)
     server.run("backup", tmp_path)
     server.sql("DROP DATABASE root.long")
     restore = ("restore", tmp_path, "--database", "root.long")
     assert "--decoded-max-mb" in server.refusal(*restore, "--decoded-max-mb", "17")
     verified = command("backup", tmp_path, "--verify", "--decoded-max-mb", "17")
     assert (1, True) == (verified.status, "generation 1 is not verified" in verified.out)
-    assert "200 points restored" in server.run(*restore)
+    assert "20 points restored" in server.run(*restore)
     server.sql("DROP DATABASE root.long")
 
 
