@@ -15,6 +15,7 @@ from iotdb_cluster.apps.backup.day_columns import RESERVED_NAMES, column_names, 
 from iotdb_cluster.apps.backup.day_footers import DayFooters
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
+from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
 from iotdb_cluster.storage.columns.arrow_arrays import (
     ARROW,
     NotUtf8,
@@ -45,6 +46,7 @@ ROW_GROUP_ROWS = 1 << 17
 TEXT_BYTES_IN_MEMORY = 16 * MIB
 """Strings of this size end a table in memory, and so a row group."""
 
+_TOO_WIDE_REMEDY = "run publish on a machine with more memory, or name only the other databases with --database"
 _FIXED = ("device", "time")
 _DATA_TYPES = {kind: data_type for data_type, kind in ARROW.items()} | {pa.binary(): DataType.TEXT}
 
@@ -177,7 +179,7 @@ class DayFormat:
             for (node, data_type), name in self._measurements_in(self.schema).items()
         }
         with pq.ParquetWriter(file, schema, compression="zstd") as writer:
-            for table in in_pieces(tables, size, TEXT_BYTES_IN_MEMORY):
+            for table in while_footer_fits(in_pieces(tables, size, TEXT_BYTES_IN_MEMORY), _TOO_WIDE_REMEDY):
                 writer.write_table((table if schema is self.schema else table.cast(schema)).combine_chunks(), size)
                 rows += len(table)
                 footer.add(self.footers.footer_of(table, columns))

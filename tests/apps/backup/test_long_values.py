@@ -6,8 +6,10 @@ import pytest
 
 from iotdb_cluster.apps.backup import day_files, restores, rows
 from iotdb_cluster.apps.backup.decoded_size import decoded_bytes
+from iotdb_cluster.client.tables import parquet_footer
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.storage.columns.row_sizes import text_bytes
+from iotdb_cluster.system.machine_memory import Memory
 from iotdb_cluster.types.helpers.sizes import MIB
 
 VALUES = [str(number).ljust(9_000 if number % 10 < 3 else 0) for number in range(100)]
@@ -28,6 +30,23 @@ def test_the_pieces_of_a_restore_and_the_published_row_groups_end_by_their_bytes
     assert max(sizes) <= 20_000
     with pq.ParquetFile(tmp_path / "copy" / "root.a" / "date=1970-01-01" / "data.parquet") as day:
         assert (7, VALUES) == (day.num_row_groups, day.read()["v"].to_pylist())
+
+
+@pytest.mark.slow
+def test_a_parquet_footer_that_would_take_the_reserve_stops_its_command_and_leaves_no_file(
+    server, tmp_path, monkeypatch
+):
+    with server.session() as session:
+        session.insert_tablet("root.a.d", ["v"], ["INT32"], [1], [[1]])
+    monkeypatch.setattr(parquet_footer, "ENTRY_BYTES", 40 * MIB)
+    monkeypatch.setattr(parquet_footer, "read_memory", lambda: Memory(2_048, 560))
+    for words in (["publish", tmp_path / "out"], ["export", "root.a", tmp_path / "all.parquet"]):
+        assert "this machine has only 560 MB left" in server.refusal(*words)
+    assert [] == [*tmp_path.glob("out/*/date=*/*"), *tmp_path.glob("all.parquet")]
+
+    monkeypatch.setattr(parquet_footer, "read_memory", lambda: Memory(2_048, 700))
+    server.run("publish", tmp_path / "out")
+    assert 1 == len(list(tmp_path.glob("out/*/date=*/*")))
 
 
 @pytest.mark.parametrize("length", [1, 3, 100])

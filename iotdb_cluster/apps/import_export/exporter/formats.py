@@ -14,6 +14,7 @@ from iotdb_cluster.apps.import_export.exporter.series_columns import DEVICE, is_
 from iotdb_cluster.client.encoding.pages import plain_floats
 from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.tables.arrow import text_sizes_in, type_name_of
+from iotdb_cluster.client.tables.parquet_footer import while_footer_fits
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import LogicalType
@@ -50,7 +51,7 @@ def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO, 
     count = 0
     devices = {split_series(path)[0] for path in map(path_in, schema.names) if path}
     with pyarrow.parquet.ParquetWriter(out, schema) as writer:
-        for table in _gathered(tables):
+        for table in while_footer_fits(_gathered(tables), "export fewer series or a shorter time range into each file"):
             writer.write_table(table)
             count += len(table)
             if is_by_device(schema):
