@@ -67,6 +67,12 @@ def test_an_export_that_ends_within_a_timestamp_is_refused(read):
         read(text[:-5])
 
 
+def test_an_export_without_a_good_line_is_still_line_protocol(read):
+    assert 0 == read(export()).result.points
+    with pytest.raises(ValueRefused, match="line 7: .* has no fields"):
+        read(export("air,room=hall"))
+
+
 def test_integers_and_decimals_make_a_double_unless_that_rounds(read, monkeypatch):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", 30)
     store = read(export(f"m x=20i,n=1i {T}", f"m x=20.5 {T + S}"))

@@ -116,7 +116,7 @@ def _skipped_lines(text: bytes) -> Fates:
 def is_line_protocol(head: Sequence[str]) -> bool:
     """True for an export of InfluxDB, or if half of the first lines look like `name field=value`."""
     text = "".join(head).encode(errors="surrogateescape")
-    if text.startswith(_EXPORT_TITLE):
+    if text.startswith((_EXPORT_TITLE, b"# DDL\n", b"# DML\n")):
         return True
     text = _STATEMENT.sub(b"", _LINE_WITH_STRING.sub(lambda line: line[0].replace(b"\n", b" "), text))
     lines = [line for line in text.split(b"\n") if line.lstrip()[:1] not in b"#"][:_LINES_LOOKED_AT]
