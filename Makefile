@@ -301,7 +301,7 @@ bench-queries: $(VENV)/.has-test
 	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
-	$(BENCH) walk dense series databases late
+	$(BENCH) disk dense series databases late
 	$(BENCH) history --beside duckdb
 	$(BENCH) fifth_year one_tag
 

@@ -42,11 +42,11 @@ HEADLINES = (
     ),
     Headline(
         link="[Size on disk](#size-on-disk)",
-        workload="walk",
-        case="bytes a point",
+        workload="disk",
+        case="MQTT: two decimals, one value in a message, bytes a point",
         system="1 node",
         unit="bytes a point",
-        conditions="simulated sensor values with two decimals; unrounded values need about 8 bytes",
+        conditions="simulated MQTT sensors with two decimals; other sources need half to three times as much",
     ),
     Headline(
         link="[Peak memory](#loading-a-history)",

@@ -86,7 +86,6 @@ WORKLOADS = {
     "deletes": Workload(deletes.deletes),
     "newest": Workload(wide.newest),
     "dense": Workload(history.dense),
-    "walk": Workload(files.walk),
     "disk": Workload(disk.disk, beside=()),
     "wide": Workload(wide.wide),
     "imports": Workload(imports.imports),

@@ -16,11 +16,14 @@ from bench.run import Run
 from bench.systems import small_node
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
-from bench.workloads.files import DAY_MS, ROWS_A_DAY, STEP
 from iotdb_cluster.cli.local import background_node
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 
+DAY_MS = 86_400_000
+ROWS_A_DAY = 8_640
+STEP = 0.5
+"""The standard deviation of a step of a walk. At two decimals, a point then holds 0.96 bytes of information."""
 SERIES = 20
 DAYS = 8
 """With fewer days, sparse series would share their bands, which they do not in a plant's ordered partitions."""

@@ -20,7 +20,7 @@ from bench.load import Load
 from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import Protocol, process_cpu_s, wait_for
-from bench.workloads.files import STEP
+from bench.workloads.disk import STEP
 from bench.writers import BEGIN_MS, FIELDS, NAMES
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.link import Link

@@ -198,7 +198,6 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "deletes",
         "newest",
         "wide",
-        "walk",
         "disk --only MQTT",
         "kinds",
         "commands",
