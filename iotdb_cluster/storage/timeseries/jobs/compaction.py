@@ -221,7 +221,8 @@ class CompactionJob(Job):
                 merge = WideMerge(opened, files, deletions, span, select, devices, former_keys, settings)
                 return merge.row_groups(signature, row_target)
             sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
-            piece_rows = settings.rows_per_piece_with(len(signature))
+            # A row group is larger than a piece here only if it is sparse. Its empty cells take no memory.
+            piece_rows = settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, piece_rows, settings.held_bytes), row_target, settings)
 
         return write_data_file(self._place.disk, plan, rows)

@@ -16,6 +16,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.merging import UnreadPiece, merged, regrouped, rows_within
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
+from iotdb_cluster.storage.timeseries.parquet.writer import gathered
 from iotdb_cluster.storage.timeseries.read.database import Indexed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -56,7 +57,9 @@ class TileRows:
             self._held_shapes = [shape for shape in shapes[:count] if shape.devices == first.devices]
         if len(self._held_shapes) > 1:
             signature = tuple([key for shape in self._held_shapes for key in shape.signature])
-            self._held_rows = self._if_fitting(self._merged(first.devices, signature, (LEAST_TIME, GREATEST_TIME)))
+            pieces = self._merged(first.devices, signature, (LEAST_TIME, GREATEST_TIME))
+            # Each band searches the names of each piece, so there must be few pieces.
+            self._held_rows = self._if_fitting(gathered(pieces))
 
     def row_groups(self, shape: TileShape, span: Span) -> Iterator[DeviceRows]:
         """Return the rows of the shape that was prepared last, by row group."""

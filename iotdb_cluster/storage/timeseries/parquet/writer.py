@@ -182,7 +182,7 @@ def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFil
     while True:
         try:
             if is_written_sparse:
-                return _SparseWriter(disk, plan, binary).run(_gathered(rows()), only_if_dense=False)
+                return _SparseWriter(disk, plan, binary).run(gathered(rows()), only_if_dense=False)
             return _Writer(disk, plan, binary).run(rows(), only_if_dense=may_turn_sparse)
         except _MayBeSparse:
             points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
@@ -194,7 +194,7 @@ def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFil
             binary = binary.union(error.args)
 
 
-def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
+def gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
     """Join pieces to the row groups of a sparse file."""
     waiting: list[DeviceRows] = []
     size = 0
