@@ -10,7 +10,7 @@ from bench.plants.plant import END_MS, LINE, Plant
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
-from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, tile_shapes
+from iotdb_cluster.storage.timeseries.ordering.layout import DeviceLoad, groups_per_device, tile_shapes
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.merging import regrouped
 from iotdb_cluster.storage.timeseries.parquet.writer import row_groups
@@ -88,12 +88,13 @@ def by_series(plant: Plant, length_ms: int) -> list[FileShape]:
     points = plant.fields * length_ms // plant.step_ms
     cells = points * (_CELLS_PER_SPARSE_POINT if plant.reports_by_exception else 1)
     fill = 1 / plant.fields if plant.reports_by_exception else 1
+    group_count = groups_per_device(cells * plant.devices, length_ms, StoreSettings())
     shapes = []
     for devices in plant.kinds():
         whole = FileShape(plant, devices, range(plant.fields), END_MS, END_MS + length_ms)
         loads = [DeviceLoad(plant.device_name(device), cells, points, fill) for device in devices]
         names = [load.device for load in loads]
-        for tile in tile_shapes(whole.signature, loads, points * plant.devices, StoreSettings()):
+        for tile in tile_shapes(whole.signature, loads, points * plant.devices, StoreSettings(), group_count):
             assert tile.slices == 1, "no device of these plants is too large for a tile"
             own = devices[names.index(tile.loads[0].device) :][: len(tile.loads)]
             fields = whole.fields[whole.signature.index(tile.signature[0]) :][: len(tile.signature)]

@@ -149,4 +149,7 @@ C = Plant("C", devices=200, fields=10, step_ms=10_000, files_ms=(DAY_MS,))
 D = Plant("D", devices=1, fields=400, step_ms=30_000, files_ms=(DAY_MS,), is_noisy=True, reports_by_exception=True)
 """A controller whose tags report by exception, each with the timestamp of its change."""
 
-PLANTS = {plant.name: plant for plant in (A, B, UNJOINED_B, C, D)}
+E = replace(A, name="E", step_ms=MINUTE_MS, files_ms=(4 * DAY_MS,))
+"""A's series with a point a minute."""
+
+PLANTS = {plant.name: plant for plant in (A, B, UNJOINED_B, C, D, E)}

@@ -9,7 +9,7 @@ import psycopg
 import pyarrow as pa
 
 from bench.plants.history import built
-from bench.plants.plant import COUNTER, DATABASE, DAY_MS, END_MS, HOUR_MS, LEVEL, STATE, A, B, C, D, Plant
+from bench.plants.plant import COUNTER, DATABASE, DAY_MS, END_MS, HOUR_MS, LEVEL, STATE, A, B, C, D, E, Plant
 from bench.plants.questions import Question, Questions, Statement
 from bench.run import Run
 from bench.systems.clickhouse import ClickHouse
@@ -48,7 +48,7 @@ _BATCH_MS = 16 * DAY_MS
 def one_series(run: Run) -> None:
     """The console's, the recipes' and a dashboard's questions about a year of plant A. `--only` chooses others."""
     days = run.scaled(YEAR_DAYS)
-    for plant in (A, B, C, D):
+    for plant in (A, B, C, D, E):
         names = [name for name in QUESTIONS if (run.only or "plant A") in _case(plant, name)]
         if not names:
             continue

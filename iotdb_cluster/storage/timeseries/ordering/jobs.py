@@ -10,10 +10,11 @@ from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
 from iotdb_cluster.storage.timeseries.jobs.folds import span_of
 from iotdb_cluster.storage.timeseries.jobs.job import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums, OnProved
-from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, tile_shapes
+from iotdb_cluster.storage.timeseries.ordering.layout import TileShape, groups_per_device, tile_shapes
 from iotdb_cluster.storage.timeseries.ordering.loads import device_loads, time_slices
 from iotdb_cluster.storage.timeseries.ordering.tile_rows import TileRows
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.partitions import load_of
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
@@ -70,11 +71,18 @@ class OrderingJob(CompactionJob):
         settings = self._place.settings
         loads = device_loads(self._inputs, self._count_points, settings)
         span_points = sum([load.points for load in loads.values()])
+        group_count = self._groups_per_device()
         borders = self._first_devices_of_other_tiles()
         for signature, devices in self._outputs():
             ascending = sorted(loads if devices is None else devices)
             for _, run in groupby(ascending, lambda device: bisect_right(borders, device)):
-                yield from tile_shapes(signature, [loads[device] for device in run], span_points, settings)
+                yield from tile_shapes(signature, [loads[device] for device in run], span_points, settings, group_count)
+
+    def _groups_per_device(self) -> int:
+        """The tiles that stay count, too. So one that takes in late points keeps its short row groups."""
+        near = self._task.files.between(*span_of(self._task.choice.files))
+        first, last = span_of(near)
+        return groups_per_device(sum([load_of(file).cells for file in near]), last - first + 1, self._place.settings)
 
     def _first_devices_of_other_tiles(self) -> list[str]:
         """Late points may touch tiles that are far apart. A new range should not include the tiles between them."""

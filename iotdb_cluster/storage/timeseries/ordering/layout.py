@@ -7,6 +7,7 @@ device is cut into *bands* of measurements, and a device or band that is too lar
 from collections.abc import Iterator, Sequence
 from itertools import groupby, pairwise
 from math import ceil
+from statistics import fmean
 from typing import NamedTuple
 
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
@@ -17,6 +18,15 @@ SPARSE_FILL = 1 / 4
 
 _BANDS_MAX = 512
 """An ordered partition has at most so many bands, because each file costs memory, and time at a start."""
+
+_PARTITIONS_PER_GROUP = 2
+"""The row groups that hold one time of all devices should have at most the cells of so many partitions."""
+
+_LEAST_GROUP_DAYS = 2
+"""For that, no row group is cut shorter than this. A year of one series would have too many."""
+
+_SMALLER_TILES_FACTOR = 3
+"""Tiles with shorter row groups are so many times smaller, because a reader of one series parses the footer of all."""
 
 
 class DeviceLoad(NamedTuple):
@@ -53,20 +63,46 @@ def least_band_points(span_points: float, settings: StoreSettings) -> float:
     return max(settings.band_points, span_points / _BANDS_MAX)
 
 
+def groups_per_device(span_cells: float, span_length: int, settings: StoreSettings) -> int:
+    """Return into how many row groups the rows of a slow device are cut. The span's cells count all its devices.
+
+    A reader of a short time of all devices decodes one row group of each. That could otherwise be the whole span.
+    """
+    wanted = ceil(span_cells / (_PARTITIONS_PER_GROUP * settings.partition_cells))
+    allowed = round(span_length / (_LEAST_GROUP_DAYS * settings.precision.per_day))
+    return max(1, min(wanted, allowed))
+
+
 def tile_shapes(
-    signature: Signature, loads: Sequence[DeviceLoad], span_points: float, settings: StoreSettings
+    signature: Signature, loads: Sequence[DeviceLoad], span_points: float, settings: StoreSettings, group_count: int = 1
 ) -> Iterator[TileShape]:
-    """The tiles for ascending devices that may share a file. `span_points` counts the other devices, too."""
+    """The tiles for ascending devices that may share a file. `span_points` counts the other devices, too.
+
+    `group_count` is the result of `groups_per_device`.
+    """
     least_points = least_band_points(span_points, settings)
     whole: list[DeviceLoad] = []
     for load in loads:
         if bands := _bands_of(signature, load, least_points, settings):
-            yield from bands
+            yield from (_shortened(band, group_count, settings) for band in bands)
         else:
             whole.append(load)
     group_rows = _group_rows(len(signature), settings)
     for own in even_runs(whole, settings.tile_cells):
-        yield TileShape(signature, own, group_rows, _slices_of(own, settings))
+        shape = _shortened(TileShape(signature, own, group_rows, _slices_of(own, settings)), group_count, settings)
+        if shape.group_rows == group_rows or shape.slices > 1:
+            yield shape
+        else:
+            runs = even_runs(own, ceil(settings.tile_cells / _SMALLER_TILES_FACTOR))
+            yield from (shape._replace(loads=run) for run in runs)
+
+
+def _shortened(shape: TileShape, group_count: int, settings: StoreSettings) -> TileShape:
+    """Shorten the row groups until the typical device of a tile has so many. Very few rows are not worth cutting."""
+    cells = [load.cells for load in shape.loads]
+    rows = fmean(cells, weights=cells) / max(1, len(shape.signature))
+    count = min(group_count, rows // settings.least_group_rows)
+    return shape if count < 2 else shape._replace(group_rows=min(shape.group_rows, ceil(rows / count)))
 
 
 def even_runs(loads: Sequence[DeviceLoad], cells: int) -> Iterator[list[DeviceLoad]]:
