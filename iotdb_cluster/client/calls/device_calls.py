@@ -79,7 +79,9 @@ class DeviceCalls:
         )
         yield from _blocks(scan, self._scan_page)
 
-    def query(self, scan: DeviceScan, note_version: Callable[[int | None], None]) -> Iterator[DeviceBlock]:
+    def query(
+        self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
+    ) -> Iterator[DeviceBlock]:
         def ask(request: DeviceScan) -> Any:
             answer = self._query_page(request)
             note_version(answer.ownVersion)

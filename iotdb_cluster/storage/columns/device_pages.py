@@ -63,8 +63,9 @@ def joined_pages(pages: Sequence[DevicePage], *, resume: int | None) -> DevicePa
     filled = [page for page in pages if len(page.times)] or pages[:1]
     if len(filled) == 1:
         return replace(filled[0], resume=resume)
-    order = np.concatenate([page.device_of_rows for page in filled]).argsort(kind="stable")
+    device_of_rows = np.concatenate([page.device_of_rows for page in filled])
+    order = device_of_rows.argsort(kind="stable")
     slices = [(page.columns, 0, len(page.times)) for page in filled]
     columns = {key: Column(*joined_column(slices, key)).where(order) for key in filled[0].columns}
-    counts = np.sum([page.counts for page in filled], axis=0, dtype=ENDS)
+    counts = np.bincount(device_of_rows, minlength=len(filled[0].counts)).astype(ENDS)
     return DevicePage(counts, np.concatenate([page.times for page in filled])[order], columns, resume)
