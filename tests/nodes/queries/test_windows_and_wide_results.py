@@ -74,9 +74,9 @@ def made(monkeypatch):
     counts = []
     original = PartialAggregates.__init__
 
-    def counted(self, data_type, grid, functions, series=1):
+    def counted(self, data_type, grid, functions, series=1, count_strings=None):
         counts.append(grid.count * series)
-        original(self, data_type, grid, functions, series)
+        original(self, data_type, grid, functions, series, count_strings)
 
     monkeypatch.setattr(PartialAggregates, "__init__", counted)
     return counts
