@@ -49,6 +49,8 @@ class BackupGeneration:
     name: str
     state: MetaState
     databases: Mapping[str, Sequence[Part]]
+    tested: frozenset[bytes] = frozenset()
+    """The `record_key` of each of its files that this backup or an earlier one has decoded without a fault."""
 
     @property
     def files(self) -> list[DataFile]:
@@ -91,6 +93,8 @@ class BackupGeneration:
         for key, by_database in (("checksums", checksums), ("recent_deletions", recent)):
             if any(map(any, by_database.values())):
                 found[key] = by_database
+        if self.tested:
+            found["tested"] = sorted(key.hex() for key in self.tested)
         body = json.dumps(found)
         head = {"format": FORMAT, "version": version, "release": VERSION, "sha256": _digest(body.encode())}
         return f"{json.dumps(head)}\n{body}".encode()
@@ -118,7 +122,7 @@ class BackupGeneration:
             for path, listed in found.get("recent_deletions", {}).items():
                 databases[path] = [_with_recent_deletions(*pair) for pair in zip(databases[path], listed, strict=True)]
             _check(state, databases)
-            return cls(name, state, databases)
+            return cls(name, state, databases, frozenset(map(bytes.fromhex, found.get("tested", ()))))
         except UnknownVersion as error:
             raise release_too_old(f"{where} has {error.message}", release) from error
         except (RequestError, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:

@@ -1,6 +1,6 @@
 """Makes and verifies the generations of a backup."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 from itertools import chain
@@ -16,6 +16,7 @@ from iotdb_cluster.apps.backup.saved_files import FILES, path_of
 from iotdb_cluster.apps.backup.sources import Source
 from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
+from iotdb_cluster.storage.timeseries.history.tested_files import record_key
 from iotdb_cluster.storage.timeseries.jobs.check import without_files
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.usable import costs_rows
@@ -40,9 +41,10 @@ def back_up(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
     state, found = source.state, dict[str, list[Part]]()
+    tested = frozenset[bytes]() if before is None else before.tested
     for path in state.databases:
         earlier = () if before is None else before.databases.get(path, ())
-        database = _DatabaseCopy(archive, path, earlier, checks, progress)
+        database = _DatabaseCopy(archive, path, earlier, tested, checks, progress)
         if offered := source.use(path, database.copy):
             found[path] = [database.saved[part] for part in offered]
             warn_of_disputes(path, offered, state.precision, progress)
@@ -55,6 +57,9 @@ def back_up(
         if any(_lacking(archive, path, part.content.files) for part in parts):
             raise CommandRefused(f"files of {path} have vanished from {archive.place.name}: run one backup at a time")
     generation = BackupGeneration(archive.next_name(now), state, found)
+    passed = [file for file in generation.files if archive.files.has_passed(file) or record_key(file) in tested]
+    usable = [file for file in passed if not archive.files.known_damage([file])]
+    generation = replace(generation, tested=frozenset(map(record_key, usable)))
     archive.save(generation)
     return generation
 
@@ -68,11 +73,18 @@ class _DatabaseCopy:
     """Brings the files of one database into the archive. If a replica fails, `copy` gets the part of another one."""
 
     def __init__(
-        self, archive: Archive, database: str, earlier: Sequence[Part], checks: CheckPlan, progress: Progress
+        self,
+        archive: Archive,
+        database: str,
+        earlier: Sequence[Part],
+        tested: Container[bytes],
+        checks: CheckPlan,
+        progress: Progress,
     ) -> None:
         self.saved: dict[OfferedPart, Part] = {}
         """What the new generation has for each part that was copied."""
         self._archive = archive
+        self._tested = tested
         self._database = database
         self._earlier = earlier
         self._checks = checks
@@ -111,7 +123,9 @@ class _DatabaseCopy:
             if discard_if_damaged(place.disk, file, path_of(file)):
                 self._progress.say(f"{place.name}/{path_of(file)} was damaged, and is copied again")
             else:
-                self._archive.files.check_copy(file)
+                # The same decoder gets the same rows from the same bytes.
+                if record_key(file) not in self._tested:
+                    self._archive.files.check_copy(file)
                 self._whole.add(file.name)
             self._progress.advance(file.size)
 

@@ -61,6 +61,12 @@ class SavedFiles:
         """The damage of those of the files that were tested."""
         return [damage for file in files if (damage := self._results.get(path_of(file))) is not None]
 
+    def has_passed(self, file: DataFile) -> bool:
+        """True if this run has decoded all rows of a file, and found no fault."""
+        path = path_of(file)
+        is_usable = path in self._results and self._results[path] is None
+        return is_usable and self._decoded_bytes[path] <= self._decoded_max_mb * MIB
+
     def check_copy(self, file: DataFile, *, tests_rows: bool = True) -> None:
         """Test a file on the place's disk whose bytes were just compared with their checksums.
 

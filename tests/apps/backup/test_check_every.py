@@ -1,8 +1,11 @@
 """`backup --check-every`: which old files a run reads."""
 
+from unittest.mock import Mock
+
 import pytest
 
-from iotdb_cluster.apps.backup import backups
+from iotdb_cluster.apps.backup import backups, saved_files
+from iotdb_cluster.storage.timeseries.history import tested_files
 from tests.apps.backup.conftest import command
 
 pytestmark = pytest.mark.slow
@@ -96,3 +99,20 @@ def test_an_older_copy_stays_while_a_damaged_file_of_a_kept_generation_has_its_t
 
 def test_verify_does_not_take_the_option(dest):
     assert "always reads all files" in command("backup", dest, "--verify", "--check-every", 2).err
+
+
+def test_a_backup_decodes_a_file_once_for_each_decoder_but_verify_does_so_always(server, tmp_path, monkeypatch):
+    decode = Mock(wraps=saved_files.check_content)
+    monkeypatch.setattr(saved_files, "check_content", decode)
+    with server.session() as session:
+        session.insert_tablet("root.a.d", ["v"], ["INT32"], [1], [[1]])
+    for _ in range(3):
+        server.run("backup", tmp_path / "saved")
+    assert 1 == decode.call_count
+
+    monkeypatch.setattr(tested_files, "pa", Mock(__version__="99.0.0"))
+    server.run("backup", tmp_path / "saved")
+    assert 2 == decode.call_count
+
+    server.run("backup", tmp_path / "saved", "--verify")
+    assert 3 == decode.call_count

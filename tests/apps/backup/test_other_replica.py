@@ -146,6 +146,8 @@ def test_a_miswritten_file_is_not_kept_if_the_other_replica_has_its_points(plant
             raise Miswritten(file.name, "its statistics are wrong", has_rows=True)
 
     monkeypatch.setattr("iotdb_cluster.apps.backup.saved_files.check_content", check)
+    # Only another decoder can find a fault in a file that has passed.
+    monkeypatch.setattr("pyarrow.__version__", "99.0.0")
     assert [(0, 1)] == plant.back_up(plant.second)
 
 
@@ -182,7 +184,7 @@ def test_a_generation_without_checksums_gains_them_from_its_own_replica(plant, m
             lambda *arguments: replace(part_to_save(*arguments), checksums={}, recent_deletions=()),
         )
         plant.back_up(plant.first)
-    assert ["state", "databases"] == list(
+    assert ["state", "databases", "tested"] == list(
         json.loads(max(plant.dest.glob("generations/*")).read_text().split("\n", 1)[1])
     )
     assert [] == plant.back_up(plant.first)

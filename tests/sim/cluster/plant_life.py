@@ -14,6 +14,7 @@ from iotdb_cluster.apps.backup.places import open_place, scratch_disk
 from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
 from iotdb_cluster.apps.backup.publishing import Publisher
 from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.apps.pipe import pace, sweep
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.controllers.repairs import history_checks, repair
 from iotdb_cluster.server.node import ordering_keeper
@@ -54,6 +55,9 @@ CONSTANTS = (
     (history_checks, "FIRST_COMPARISON_MS", 3 * ROUND_MS),
     (history_checks, "COMPARE_AGAIN_MS", 6 * HOUR_MS),
     (ordering_keeper, "TTL_SHARE", 1 / 2),
+    # The daily comparison of a pipe takes a fixed number of old points. It shrinks like the partitions.
+    (sweep, "OLDER_POINTS", DAY_POINTS),
+    (pace.Pace, "piece_points", SPAN_DAYS * DAY_POINTS),
 )
 """The clocks jump here, so the timers need not be as short as in other scenes. A TTL of ten days allows whole spans."""
 
