@@ -13,8 +13,9 @@ CALL_AGAIN = -10
 
 
 def has_joined(node):
+    """A new node is a member a moment before it has its place on the ring, which a removal counts."""
     report = node.report()
-    return report is not None and len(report.members) == 2 and not report.change
+    return report is not None and len(report.slots) == 2 and not report.change
 
 
 def remove(node, through):
