@@ -20,7 +20,9 @@ def test_rows_above_a_repeated_header_are_stored(read):
 
 
 @pytest.mark.parametrize("above", [1, 700])
-@pytest.mark.parametrize("header", ["time,hum,temp", "# time,hum,temp", "Zeit,Feuchte,Wärme", "time;hum;temp"])
+@pytest.mark.parametrize(
+    "header", ["time,hum,temp", "# time,hum,temp", "Zeit,Feuchte,Wärme", "Idő,Pára,Hő", "time;hum;temp"]
+)
 def test_another_header_is_never_a_bad_row(read, tmp_path, header, above):
     text = f"time,temp,hum\n{rows(0, above, '20.5,')}{header}\n{rows(700, 740, '44,20.5')}"
     advice = f"line {above + 2}: .* another header .* --skip-lines '{above + 2}-', .* --skip-lines {above + 1}"

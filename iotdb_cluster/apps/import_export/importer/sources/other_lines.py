@@ -82,7 +82,7 @@ class OtherLines:
         return len(cells) == 1 and not DATA.match(cells[0]) and not SEPARATED_NUMBER.search(cells[0])
 
     def _are_names(self, cells: Sequence[str]) -> bool:
-        """True for a line that names the time, or that has only words and names a known column."""
+        """True for a line that names the time, or that has only words and resembles the first header."""
         if len(cells) == 1:
             cells = re.split(f"[{SEPARATORS}]", cells[0])
         if len(cells) < 2 or any(map(DATE.fullmatch, cells)):
@@ -92,7 +92,12 @@ class OtherLines:
         if COMMENT.match(cells[0]):
             # Between blanks, each word of a sentence is a cell.
             return has_time and (len(known) > 1 or self._layout.separator != " ")
-        return has_time or (not data_count(cells) and (bool(known) or any(map(_is_time_heading, cells))))
+        is_similar = bool(known) or any(map(_is_time_heading, cells)) or self._has_name_for_each_column(cells)
+        return has_time or (is_similar and not data_count(cells))
+
+    def _has_name_for_each_column(self, cells: Sequence[str]) -> bool:
+        """True for a header in an unknown language. Two words alone are more often a logger's message."""
+        return all(cells) and len(set(cells)) == len(cells) == len(self._names) > 2
 
     def _other_header(self, number: int, cells: Sequence[str], first_line: int = 0) -> ValueRefused:
         first_line = first_line or number
