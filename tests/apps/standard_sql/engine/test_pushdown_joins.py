@@ -147,8 +147,8 @@ def test_a_partner_keeps_the_rows_by_which_the_scan_was_bounded(database):
     sql = "SELECT a.time, flow FROM alarm a LEFT JOIN pump p ON p.time = a.time"
     queries = database.session.query_devices
 
-    def with_a_second_alarm(request, note_version):
-        blocks = list(queries(request, note_version))
+    def with_a_second_alarm(*arguments):
+        blocks = list(queries(*arguments))
         database.execute("INSERT INTO $.alarm(time, code) VALUES (9000000, 2)" if blocks else "SHOW VERSION")
         return iter(blocks)
 
