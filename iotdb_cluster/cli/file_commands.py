@@ -53,7 +53,7 @@ def export(
     todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
     no_replace: Annotated[bool, typer.Option("--no-replace", help="Fail if the file exists.")] = False,
 ) -> None:
-    """Write series into a file of CSV, JSON, Parquet or line protocol.
+    """Write series as CSV, JSON, Parquet or line protocol.
 
     The file appears when it is complete. If a large export ends early, its rows so far stay beside the file, and
     --resume continues from there.

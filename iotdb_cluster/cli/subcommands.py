@@ -52,7 +52,7 @@ _GROUPS = {
         ),
         "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
         "export": Subcommand(
-            Kind.CLIENT, "file_commands:export", "Write series into a file of CSV, JSON, Parquet or line protocol."
+            Kind.CLIENT, "file_commands:export", "Write series as CSV, JSON, Parquet or line protocol."
         ),
         "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
     },
