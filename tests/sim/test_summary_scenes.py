@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.server.node import summary_keeper
 from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
+from iotdb_cluster.server.query.scan.finished_windows import FinishedWindows
 from iotdb_cluster.server.query.scan.summaries.reader import VisibleSummary
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.types.formats import FORMAT_8
@@ -21,6 +22,12 @@ TIMES = range(8 * PARTITION)
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
     monkeypatch.setattr(summary_keeper, "IDLE_MS", IDLE_MS)
+
+
+@pytest.fixture(autouse=True)
+def no_remembered_windows(monkeypatch):
+    """These scenes watch what a query reads. One that repeats finished windows would read nothing."""
+    monkeypatch.setattr(FinishedWindows, "_keep", lambda windows, pages: None)
 
 
 def fill(scene, times=TIMES):
