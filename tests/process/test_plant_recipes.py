@@ -34,9 +34,9 @@ def set_up(nodes):
         node.receive(first.home / node.address, to="iotdb")
         node.follow("guide/set-up.md", "On each other machine")
     first.follow("guide/set-up.md", "On any machine: check")
-    settings = {node.follow("guide/set-up.md", "On each machine: set the cluster's id") for node in nodes}
-    assert 1 == len(settings)
-    assert re.fullmatch(r"cluster_id is now [0-9a-f]{32} in \S+\n", settings.pop())
+    outputs = {node.follow("guide/set-up.md", "On each machine: set the cluster's id") for node in nodes}
+    ids = {re.fullmatch(r"cluster_id is now ([0-9a-f]{32}) in \S+\n", output)[1] for output in outputs}
+    assert 1 == len(ids)
 
 
 def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machines):
