@@ -31,6 +31,25 @@ def test_another_header_is_never_a_bad_row(read, tmp_path, header, above):
     assert {"temp": [20.5] * above} == read(text, skip_lines=f"{above + 2}-").values
 
 
+@pytest.mark.parametrize("header", ["Idő,Pára", "Idő,Pára,Hő"])
+def test_unknown_names_stop_a_table_of_two_columns(read, tmp_path, header):
+    with pytest.raises(ValueRefused, match="line 5: .* another header"):
+        read(f"time,temp\n{rows(0, 3, 20.5)}{header}\n{rows(3, 5, 44)}", bad_rows=tmp_path / "bad.csv")
+
+
+def test_a_placeholder_marks_a_line_of_words_as_a_bad_row(read, tmp_path):
+    text = f"time,temp\n{rows(0, 3, 20.5)}NULL,Bad\nERROR,no sensor\n{rows(3, 5, 20.5)}"
+    with pytest.raises(ValueRefused, match="line 6: .* --null 'ERROR' --bad-rows FILE"):
+        read(text, bad_rows=tmp_path / "bad.csv")
+    assert [5, 6] == list(dict(read(text, bad_rows=tmp_path / "bad.csv", no_value=["ERROR"]).bad))
+
+
+def test_a_bad_row_whose_tag_begins_with_a_hash_is_no_comment(read):
+    text = "tag,time,value\nfan,1700000000,1\n# restart\n#2 pump,1700000000,1\n#2 pump,1700000001,1.5\n"
+    with pytest.raises(ValueRefused, match="line 5, column 'value'"):
+        read(text, types={"value": "INT32"})
+
+
 def test_other_units_below_the_same_names_are_another_header(read, tmp_path):
     text = f"time,temp\n,°C\n{rows(0, 3, 20.5)}time,temp\n,°F\n{rows(3, 6, 68.9)}"
     with pytest.raises(ValueRefused, match="line 7: ',°F' .* --skip-lines '6-'"):

@@ -7,8 +7,9 @@ import re
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
+from iotdb_cluster.apps.import_export.importer.cells.values import NO_VALUE
 from iotdb_cluster.apps.import_export.importer.fates import Fate
-from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
+from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
 from iotdb_cluster.apps.import_export.importer.sources.header import Header
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     COMMENT,
@@ -39,7 +40,9 @@ class OtherLines:
         names = list(map(_name_in, header.headings if header.line else layout.headings))
         self._names = trimmed(names)
         self._words = {name for name in names if name and not DATA.search(name)}
-        self._time_names = {names[layout.place_of(name, "--time-column")] for name in layout.time_columns} - {""}
+        self._time_places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
+        self._time_names = {names[place] for place in self._time_places} - {""}
+        self._placeholders = NO_VALUE | {mark.strip().lower() for mark in layout.no_value}
         self._names_line = 0
         """The line in which the names came last."""
         self._doubtful: tuple[int, Sequence[str]] | None = None
@@ -78,7 +81,8 @@ class OtherLines:
 
     def _is_comment(self, cells: Sequence[str]) -> bool:
         if self._header.has_comments and COMMENT.match(cells[0]):
-            return True
+            # A tag may be called `#2 pump`. Its line has a timestamp where the other rows have theirs.
+            return self._layout.separator == " " or not DATA.match(self._time_cell(cells))
         return len(cells) == 1 and not DATA.match(cells[0]) and not SEPARATED_NUMBER.search(cells[0])
 
     def _are_names(self, cells: Sequence[str]) -> bool:
@@ -92,20 +96,35 @@ class OtherLines:
         if COMMENT.match(cells[0]):
             # Between blanks, each word of a sentence is a cell.
             return has_time and (len(known) > 1 or self._layout.separator != " ")
-        is_similar = bool(known) or any(map(_is_time_heading, cells)) or self._has_name_for_each_column(cells)
+        is_similar = self._has_known_name(cells) or self._has_name_for_each_column(cells)
         return has_time or (is_similar and not data_count(cells))
 
+    def _has_known_name(self, cells: Sequence[str]) -> bool:
+        return any(_name_in(cell) in self._words or _is_time_heading(cell) for cell in cells)
+
     def _has_name_for_each_column(self, cells: Sequence[str]) -> bool:
-        """True for a header in an unknown language. Two words alone are more often a logger's message."""
-        return all(cells) and len(set(cells)) == len(cells) == len(self._names) > 2
+        """True for a header in an unknown language. A placeholder such as `NULL` is no name for the time."""
+        if not all(cells) or len(set(cells)) < len(cells) or self._time_cell(cells).lower() in self._placeholders:
+            return False
+        if self._layout.separator == " ":
+            # Any message of a logger has several words.
+            return len(cells) == len(self._names) > 2
+        return len(cells) >= len(self._names)
+
+    def _time_cell(self, cells: Sequence[str]) -> str:
+        place = self._time_places[0]
+        return cells[place] if place < len(cells) else ""
 
     def _other_header(self, number: int, cells: Sequence[str], first_line: int = 0) -> ValueRefused:
         first_line = first_line or number
         text = shown(self._layout.separator.join(cells))
+        remedy = f"--skip-lines '{number}-{number}'"
+        if first_line == number and len(cells) > 1 and not self._has_known_name(cells):
+            remedy += f"; if such lines are messages, pass --null {quoted(self._time_cell(cells))} --bad-rows FILE"
         return ValueRefused(
             f"{self._layout.file}, line {number}: '{text}' is another header than that of the rows above it. Import "
             f"the tables one by one: pass --skip-lines '{first_line}-', and then --skip-lines {first_line - 1}. If the "
-            f"columns stay the same, pass --skip-lines '{number}-{number}'. Nothing was written"
+            f"columns stay the same, pass {remedy}. Nothing was written"
         )
 
 
