@@ -75,19 +75,25 @@ def test_the_lines_of_a_collector_come_out_as_they_went_in(session, source, monk
 
     written = exported(source, "p.lp")
 
-    assert ["# DML", "# CONTEXT-DATABASE:p"] == written[:2]
-    assert sorted(COLLECTED) == sorted(written[2:])
+    assert ["# DML", "# CONTEXT-DATABASE:p"] == written[1:3]
+    assert sorted(COLLECTED) == sorted(written[3:])
 
 
 def test_lines_have_the_nearest_types(session):
     fill_all_types(session)
-    assert [f'd a=true,b=-1i,c=0.1,d="2024-02-29",e=5i,f="x" {NS}'] == exported("root.p", "p.lp")[2:]
+    assert [f'd a=true,b=-1i,c=0.1,d="2024-02-29",e=5i,f="x" {NS}'] == exported("root.p", "p.lp")[3:]
+
+
+def test_lines_of_1970_come_back_at_their_times(session):
+    session.insert_tablet(*point(time=1_700))
+    exported("root.p", "p.lp")
+    assert "1 equal" in run("import", "p.lp", "--verify").stdout
 
 
 def test_aggregates_by_device_are_fields(session):
     collect(session, COLLECTED[:1])
     query = f"SELECT avg(force) AS mean FROM root.p.** GROUP BY ([{MS}, {MS + 2000}), 1s) ALIGN BY DEVICE"
-    assert [f"press,line=a mean=1.5 {NS}"] == exported(query, "p.txt", "--format", "lp")[2:]
+    assert [f"press,line=a mean=1.5 {NS}"] == exported(query, "p.txt", "--format", "lp")[3:]
 
 
 def test_a_policy_a_joined_path_and_a_line_break_are_named(session):
@@ -95,7 +101,7 @@ def test_a_policy_a_joined_path_and_a_line_break_are_named(session):
 
     notes = run("export", "root.`p@raw`", "p.lp").stderr
 
-    preamble = "# DML\n# CONTEXT-DATABASE:p\n# CONTEXT-RETENTION-POLICY:raw\n"
+    preamble = "# INFLUXDB EXPORT: in nanoseconds\n# DML\n# CONTEXT-DATABASE:p\n# CONTEXT-RETENTION-POLICY:raw\n"
     assert f'{preamble}hall.oven note="a\nb" {NS}\n' == Path("p.lp").read_text()
     assert "is 'hall.oven'" in notes and "line breaks" in notes
 

@@ -72,10 +72,10 @@ class LineExport:
             )
 
     def _preamble(self) -> str:
-        """`influx -import` needs these lines. They are comments to all other readers."""
+        """The title tells `import` the unit, and `influx -import` needs the rest. Other readers see only comments."""
         database, _, policy = self._names.database.partition(POLICY_SIGN)
         of_policy = f"# CONTEXT-RETENTION-POLICY:{policy}\n" if policy else ""
-        return f"# DML\n# CONTEXT-DATABASE:{database}\n{of_policy}"
+        return f"# INFLUXDB EXPORT: in nanoseconds\n# DML\n# CONTEXT-DATABASE:{database}\n{of_policy}"
 
     def _lines(self, device: str, columns: Sequence[SeriesColumn], rows: pa.Table) -> list[bytes]:
         """`rows` has the times, and then the values of `columns`."""
