@@ -3,8 +3,9 @@
 import glob
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -31,6 +32,35 @@ from iotdb_cluster.types.messages.wording import counted
 Texts = list[str] | None
 
 NOT_COMPARED_STATUS = 2
+
+
+@dataclass(frozen=True, slots=True)
+class _Login:
+    """How the command reaches the cluster."""
+
+    node: NodeOption
+    user: str
+    password: str = field(repr=False)
+    zone: str
+
+    def session(self, opened: ExitStack, *, is_needed: bool) -> Session | None:
+        """Log in. If no node responds, return None unless the session `is_needed`."""
+        try:
+            # A part may be sent twice. So an import survives the death of a leader that it has just called.
+            session = logged_in(
+                self.node, self.user, self.password, time_zone=self.zone, direct=True, repeatable=True, transfers=True
+            )
+            return opened.enter_context(session)
+        except CommandRefused as error:
+            if is_needed or not isinstance(error.__cause__, Unreachable):
+                raise
+            complain("no node answers, so this assumes that no series exists and that times are milliseconds")
+            return None
+
+    def unit_session(self, opened: ExitStack) -> Session:
+        """Make the session for units, which logs in only if a file states one."""
+        session = Session(client_nodes(self.node), self.user, self.password, dialect="current", time_zone=self.zone)
+        return opened.enter_context(closing(session))
 
 
 def _option(metavar: str, text: str, *names: str) -> Any:
@@ -114,49 +144,31 @@ def import_(
             keep_last=keep_last,
             guard=guard,
         )
-        zone = zone_named(time_zone)
-        # A part may be sent twice. So an import survives the death of a leader that it has just called.
-        log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True, transfers=True)
-        if bad_rows is not None:
-            _check_bad_rows(bad_rows, files)
-
-        def unit_session() -> Session:
-            """It logs in only if a file states a unit."""
-            return Session(client_nodes(node), user, password, dialect="current", time_zone=zone)
-
+        login = _Login(node, user, password, zone_named(time_zone))
         _import(
-            files,
-            options,
-            zone,
-            log_in,
-            bad_rows,
-            int(max_unpacked * GIB),
-            new_unit_session=unit_session,
-            dry_run=dry_run,
-            resume=resume,
-            compares=verify,
+            files, options, login, bad_rows, int(max_unpacked * GIB), dry_run=dry_run, resume=resume, compares=verify
         )
 
 
 def _import(
     files: list[Path],
     options: ImportOptions,
-    zone: str,
-    log_in: Callable[[], Session],
+    login: _Login,
     bad_rows: Path | None,
     unpacked_max_bytes: int,
     *,
-    new_unit_session: Callable[[], Session],
     dry_run: bool,
     resume: bool,
     compares: bool,
 ) -> None:
     if compares and (dry_run or resume):
         raise CommandRefused("--verify only compares, so it takes neither --dry-run nor --resume")
+    if bad_rows is not None:
+        _check_bad_rows(bad_rows, files)
     can_resume = all(file != STANDARD_INPUT and (file.is_file() or file.is_dir()) for file in files)
     with resumable("import", state_path(files[0])), ExitStack() as opened:
-        session = _session(opened, log_in, is_needed=not dry_run)
-        unit_session = None if session is None else opened.enter_context(closing(new_unit_session()))
+        session = login.session(opened, is_needed=not dry_run)
+        unit_session = None if session is None else login.unit_session(opened)
         bar = opened.enter_context(ProgressBar())
         on_progress = partial(show_progress, bar, "comparing" if compares else "writing")
         state_file = StateFile(files, options, bar.say, resume=resume) if can_resume else None
@@ -166,7 +178,7 @@ def _import(
             open_import(
                 {"standard input" if file == STANDARD_INPUT else str(file): file for file in files},
                 options,
-                zone,
+                login.zone,
                 session,
                 unit_session=unit_session,
                 is_zone_known=bool(options.time_zone) or machine_zone().is_known,
@@ -206,16 +218,6 @@ def _check_bad_rows(bad_rows: Path, files: list[Path]) -> None:
         raise CommandRefused(f"--bad-rows {bad_rows}: is the file to import; name another one")
     if not bad_rows.parent.is_dir():
         raise CommandRefused(f"{bad_rows}: No such file or directory")
-
-
-def _session(opened: ExitStack, log_in: Callable[[], Session], *, is_needed: bool) -> Session | None:
-    try:
-        return opened.enter_context(log_in())
-    except CommandRefused as error:
-        if is_needed or not isinstance(error.__cause__, Unreachable):
-            raise
-        complain("no node answers, so this assumes that no series exists and that times are milliseconds")
-        return None
 
 
 @contextmanager

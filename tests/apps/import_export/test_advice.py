@@ -98,8 +98,8 @@ def follow(monkeypatch, tmp_path):
     app.command()(import_command.import_)
 
     def run(path: Path, options: str, store: Store):
-        def into_store(files, options, zone, log_in, bad_rows, *more, **flags):
-            imported(*files, zone=zone, store=store, bad_rows=bad_rows, **asdict(options))
+        def into_store(files, options, login, bad_rows, *more, **flags):
+            imported(*files, zone=login.zone, store=store, bad_rows=bad_rows, **asdict(options))
 
         monkeypatch.setattr(import_command, "_import", into_store)
         return CliRunner().invoke(app, [str(path), "--prefix", PREFIX, *shlex.split(options)]).exception
