@@ -124,6 +124,13 @@ def test_a_policy_is_shown_with_its_real_path_and_never_merged(read):
             read(export(f"m x=1 {T}") + export(f"m x=2 {T}", policy=policy), prefix=prefix)
 
 
+def test_policies_that_a_prefix_joins_from_several_files_get_a_note(tmp_path):
+    for number, policy in enumerate(["raw", "hourly", "raw"]):
+        (tmp_path / str(number)).write_text(export(f"m x=1 {T + number * S}", policy=policy))
+    assert "root.p mixes the databases or policies p.hourly, p.raw" in imported(tmp_path / "0", tmp_path / "1").notes
+    assert "" == imported(tmp_path / "0", tmp_path / "2").notes
+
+
 @pytest.mark.parametrize("size", [7, 100, 10_000])
 def test_strings_may_have_lines_that_look_like_anything(read, monkeypatch, size):
     monkeypatch.setattr(csv_table, "PIECE_BYTES", size)

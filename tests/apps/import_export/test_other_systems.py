@@ -143,3 +143,63 @@ def test_parquet_ignores_no_option_silently(tmp_path):
     assert ({"x": [1.5]}, "--separator does not apply to Parquet") == (store.values, store.notes)
     with pytest.raises(ValueRefused, match="--skip-lines does not apply to Parquet"):
         imported(file, skip_lines="1")
+
+
+@pytest.mark.parametrize(
+    ("heading", "ids", "values"),
+    [
+        ("host", ["10.0.0.1", "10.0.0.2"], "temp"),
+        ("sensor_id", ["1.0", "2.0"], "temp"),
+        ("ValueID", "12", "temp"),
+        ("PumpId", "12", "temp"),
+        ("line", "12", "temp"),
+        ("recorder", "ab", "temp"),
+        ("Device", ["root.p.a", "root.p.b"], "temp(FLOAT)"),
+    ],
+)
+def test_ids_take_turns_in_any_spelling(read, heading, ids, values):
+    with pytest.raises(ValueRefused, match=f"'{heading}' take turns"):
+        read(lines(f"time,{heading},{values}", *((T + n, ids[n % 2], n) for n in range(8))))
+
+
+def test_a_tag_of_digits_in_a_pivoted_table_is_an_id(read):
+    day = "2024-03-14T00:00:00Z"
+    text = lines(
+        f"#datatype,string,long{',dateTime:RFC3339' * 3},string,string,double",
+        ",result,table,_start,_stop,_time,_measurement,oven,temp",
+        *(f",_result,{oven},{day},{day},2024-03-14T10:0{n}:0{oven}Z,m,{oven},{n}" for oven in "12" for n in range(4)),
+    )
+    with pytest.raises(ValueRefused, match="'oven' take turns"):
+        read(text)
+
+
+def test_all_tables_of_influxdb_have_one_unit_of_time(read):
+    unset_clock = "name,tags,time,mm", "rain,at=roof,3000000000,1"
+    assert [3_000, T * 1_000] == read(lines(*unset_clock, "name,tags,time,t", f"air,at=lab,{NS},1")).times
+    assert [3_000, T * 1_000] == read(lines(*unset_clock, f"rain,at=roof,{NS},1")).times
+    assert [T * 1_000] == read(lines("name,tags,time,t", f"air,at=lab,{T},1")).times
+
+
+def test_a_skipped_column_need_not_be_in_each_table_of_a_file(read):
+    text = lines("name,tags,time,t,hum", f"air,at=lab,{NS},1,2", "name,tags,time,mm", f"rain,at=roof,{NS},3")
+    assert {"air.lab.t": [1], "rain.roof.mm": [3]} == read(text, skip_columns=["hum"]).values
+    with pytest.raises(ValueRefused, match="has no column 'wind'"):
+        read(text, skip_columns=["wind"])
+
+
+def test_only_t_and_f_together_are_booleans(read):
+    text = lines("time,ok,unit,size", (T, "t", "t", "t"), (T + 1, "f ", "t", "f"), (T + 2, "", "t", "m"))
+    assert {"ok": [True, False], "unit": list("ttt"), "size": list("tfm")} == read(text).values
+    assert ["t", "f "] == read(text, store=Store({"ok": "TEXT"})).values["ok"]
+
+
+def test_a_blank_among_strings_can_be_a_gap(read):
+    text = lines("time,x,event", (T, 1, " "), (T + 1, 1, "Logged"))
+    assert ["Logged"] == read(text, no_value=[" "]).values["event"]
+
+
+def test_a_prefix_that_whole_paths_ignore_gets_a_note(read):
+    note = "--prefix does not apply to whole paths, so the points of root.pump.d keep that path"
+    assert note == read(lines("time,root.pump.d.x", (T, 1))).notes
+    assert note == read(lines("time,Device,x", (T, "root.pump.d", 1)), device_columns=["Device"]).notes
+    assert "" == read(lines("time,root.p.d.x,y", (T, 1, 2))).notes

@@ -1,7 +1,7 @@
 """Watches the columns that may name the sensor of each row, although no two rows have the same time."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 import pyarrow as pa
@@ -13,16 +13,18 @@ from iotdb_cluster.apps.import_export.importer.reader import Rows
 _SENSOR_WORD = re.compile(
     r"(?:tag|var|variable|entity|sensor|series|metric|signal|(?:data)?point|item|channel|topic|parameter|device|dev"
     r"|measurement|metadata|location|room|site|station|host|node|machine|meter|asset|probe|logger|serial|mac"
-    r"|messstelle|maschine|raum|standort)[ _-]?(?:name|id|path|key|index|no|nr|number)?|id|name",
+    r"|line|messstelle|maschine|raum|standort)[ _-]?(?:name|id|path|key|index|no|nr|number)?|id|name",
     re.IGNORECASE,
 )
+_ID_ENDING = re.compile(r"(?:(?:^|[ _-])(?i:id)|[a-z]I[dD])$")
 _STATE_WORD = re.compile(
-    r"stat(?:e|us)|shift|mode|qualit|flag|alarm|error|event|result|note|comment|message|text|direction|value"
-    r"|batch|order|recipe|product|operator|zustand|schicht|güte|wert",
+    r"stat(?:e|us)|shift|mode(?!m)|qualit|flag|alarm|error|event|result|note|comment|message|text|direction"
+    r"|value(?!_?id)|batch|(?<!rec)order|recipe|product|operator|zustand|schicht|güte|wert",
     re.IGNORECASE,
 )
 _STATE = re.compile(r"true|false|t|f|on|off|yes|no|open|closed|ok|good|bad|running|stopped", re.IGNORECASE)
 _NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?: .*|\W*)", re.IGNORECASE)
+_ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _COLUMNS_MAX = 5
 _IDS_MAX = 100_000
 """A column with more different cells numbers the rows."""
@@ -32,24 +34,36 @@ def is_sensor_heading(heading: str) -> bool:
     return _SENSOR_WORD.fullmatch(heading) is not None
 
 
-def possible_ids(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
+def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[int, str]) -> list[int]:
     """Find the columns whose heading and first cells could be those of ids, the likeliest first."""
-    if not layout.prefix or any(map(is_series_heading, layout.headings)):
+    if not layout.prefix:
         return []  # A database like this one has written the file, and its headings say what the series are.
     if layout.is_of_influxdb and sample and layout.headings[1] == "tags" and sample[1].null_count < len(sample[1]):
         return []  # The rows are grouped by their tags, so the other columns are fields.
-    places = [place for place, cells in enumerate(sample) if _may_have_ids(layout.headings[place], cells)]
+    taken = {*layout.time_columns, *layout.skip_columns, *(layout.device_columns or ())}
+    places = [
+        place
+        for place, cells in enumerate(sample)
+        if layout.headings[place] not in taken
+        and _may_have_ids(layout.headings[place], cells, is_tag=layout.is_of_influxdb and declared.get(place) == "TEXT")
+    ]
     return sorted(places, key=lambda place: not is_sensor_heading(layout.headings[place]))[:_COLUMNS_MAX]
 
 
-def _may_have_ids(heading: str, cells: pa.Array) -> bool:
-    if _STATE_WORD.search(heading) or not (pa.types.is_string(cells.type) or pa.types.is_integer(cells.type)):
+def _may_have_ids(heading: str, cells: pa.Array, *, is_tag: bool) -> bool:
+    if is_series_heading(heading) or _STATE_WORD.search(heading):
         return False
-    may_count = is_sensor_heading(heading) or heading.lower().endswith(("_id", " id"))
+    if not (pa.types.is_string(cells.type) or pa.types.is_integer(cells.type)):
+        return False
+    if _ID_ENDING.search(heading):
+        return True
+    may_count = is_tag or is_sensor_heading(heading)
     texts = [str(cell).strip() for cell in cells.drop_null()[:10].to_pylist()]
-    return bool(texts) and all(
-        may_count if text.isdecimal() else not _NUMBER.fullmatch(text) and not _STATE.fullmatch(text) for text in texts
-    )
+    return bool(texts) and all(may_count if text.isdecimal() else _is_name(text) for text in texts)
+
+
+def _is_name(text: str) -> bool:
+    return _ADDRESS.fullmatch(text) is not None or not (_NUMBER.fullmatch(text) or _STATE.fullmatch(text))
 
 
 class IdColumn:

@@ -11,7 +11,7 @@ from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn, possi
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, ImportOptions, Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, Targets
-from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile
+from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile, note_joined_policies
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
@@ -200,7 +200,7 @@ class _Planner:
         has_tags = layout.is_of_influxdb and bool(layout.device_columns) and (has_choice or layout.form == INFLUX)
         for each in candidates if layout.form != INFLUX else ():
             self._candidates.setdefault(each.names, each)
-        ids = possible_ids(layout, sample) if has_choice else []
+        ids = possible_ids(layout, sample, table.declared) if has_choice else []
         self._files.append(_File(table, layout, is_descending(layout, sample), has_tags, ids))
 
     def finish(self, options: ImportOptions, guessed_zone: str | None) -> None:
@@ -244,6 +244,7 @@ class _Planner:
     def _parse_lines(self, options: ImportOptions) -> None:
         for file in self._line_files:
             file.parse(self._precision, self._on_progress)
+        note_joined_policies(self._line_files)
         names = {name_of(field.name) for field in self._fields.all}
         if not self._files and (unknown := set(options.skip_columns) - names):
             raise ValueRefused(

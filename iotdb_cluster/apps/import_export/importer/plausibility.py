@@ -43,7 +43,8 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
     # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Seconds since a start would begin with 0.
     is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
     is_example = is_named and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
-    if options.time_format or options.start_time or has_paths or is_example or not survey.rows:
+    is_unit_known = bool(options.time_format) or (layout.is_of_influxdb and layout.time_format == "ns")
+    if is_unit_known or options.start_time or has_paths or is_example or not survey.rows:
         return
     for time in (survey.first, survey.last):
         year = 1970 + time // (reader.precision.per_second * YEAR_S)

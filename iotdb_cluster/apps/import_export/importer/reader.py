@@ -40,8 +40,8 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
 _BETWEEN_NAMES = "\x1f"
-_SQL_NULL = "\\N"
-"""The dumps of SQL databases write this for NULL. Unlike other marks for no value, it is one among strings, too."""
+_GAPS_AMONG_STRINGS = frozenset(["\\N", " "])
+"""SQL dumps and HOBO loggers write these into empty cells. Unlike other marks of --null, they apply to strings, too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,9 +255,10 @@ class Reader:
                 is_gap = are_given_marks(cells.cast(pa.string()), no_value)
                 cells = pc.if_else(pa.array(is_gap), None, cells)
             return cast_each(cells, ARROW[stored])
-        if _SQL_NULL in no_value:
-            cells = pc.if_else(pc.equal(cells, _SQL_NULL), None, cells)
+        for mark in _GAPS_AMONG_STRINGS.intersection(no_value):
+            cells = pc.if_else(pc.equal(cells, mark), None, cells)
         if stored is DataType.BOOLEAN:
+            cells = pc.utf8_trim_whitespace(cells)
             # PostgreSQL writes only the first letter.
             cells = pc.if_else(pc.equal(cells, "t"), "true", pc.if_else(pc.equal(cells, "f"), "false", cells))
         if stored is not DataType.TEXT:

@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.cells.values import SHOWS_MARK, Reading
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
-from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.layout import PLAIN, STORED_AS, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
 from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, Survey
@@ -214,10 +214,21 @@ def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
     # The next file may have 70.5 where this one has 70, unless the file shows its types.
     whole = "INT64" if layout.form == TOOL or not layout.separator else "DOUBLE"
     names = [type_for(kinds, layout.separator, layout.decimal, whole) for kinds in of_key]
+    if _has_only_t_and_f(survey, column):
+        return ["BOOLEAN" if name else "" for name in names]
     if set(names) == {"", "TEXT"}:
         # Among strings, "none" is a string like others.
         return ["TEXT" if kinds else "" for kinds in of_key]
     return names
+
+
+def _has_only_t_and_f(survey: Survey, column: ValueColumn) -> bool:
+    """True for the booleans of PostgreSQL's CSV. Both letters must occur, because `t` alone may stand for tonnes."""
+    layout = survey.reader.layout
+    cells = survey.columns[column]
+    if layout.form != PLAIN or layout.is_of_influxdb or cells.has_prose.any() or cells.counts[:, 0].any():
+        return False
+    return {word for words in cells.words.values() for word in words} == {"t", "f"}
 
 
 @lru_cache(maxsize=1024)

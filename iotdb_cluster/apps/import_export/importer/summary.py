@@ -57,9 +57,17 @@ def summarise(survey: Survey) -> Layout:
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
         layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
         layout.preview = _preview(reader)
+        layout.notes += _notes_on_prefix(reader.columns.prefix, devices or {each.device for each in survey.columns})
         if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
             layout.notes.append(NOTE_ON_1970)
     return layout
+
+
+def _notes_on_prefix(prefix: str, devices: set[str]) -> Iterator[str]:
+    outside = [device for device in devices if not f"{device}.".startswith(f"{prefix}.")]
+    if prefix and outside:
+        example = printable(path_text(min(outside)))
+        yield f"--prefix does not apply to whole paths, so the points of {example} keep that path"
 
 
 def notes_on_repeats(repeats: Repeats, format_time: Callable[[int], str]) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Parses a file of line protocol, once, and finds its databases and the unit of its timestamps."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +9,7 @@ import numpy as np
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
-from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
+from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells, Origin, read_cells, write_cells
 from iotdb_cluster.apps.import_export.importer.lines.pieces import Piece, Pieces, joined_lines
@@ -144,6 +144,21 @@ class LineFile:
                 f"--prefix {quoted(path_text(plain))}"
             )
         return path
+
+
+def note_joined_policies(files: Sequence[LineFile]) -> None:
+    """Add a note for each path that gets different databases or retention policies from several files."""
+    by_path: dict[str, set[str]] = {}
+    for file in files:
+        for (database, policy), path in file.databases.items():
+            if database:
+                by_path.setdefault(path, set()).add(f"{database}.{policy}")
+    for path, names in by_path.items():
+        if len(names) > 1:
+            files[-1].layout.notes.append(
+                f"{path_text(path)} mixes the databases or policies {listed(sorted(names))}. To keep them apart, "
+                "import each with a --prefix of its own"
+            )
 
 
 def _without_cut_line(cells: Cells, piece: Piece) -> Cells:

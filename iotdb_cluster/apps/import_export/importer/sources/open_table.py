@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from iotdb_cluster.apps.import_export.guard import unguarded
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
@@ -22,7 +23,7 @@ from iotdb_cluster.apps.import_export.importer.sources.influx_csv import InfluxT
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
-from iotdb_cluster.apps.import_export.importer.sources.table import Table
+from iotdb_cluster.apps.import_export.importer.sources.table import Table, sample_of
 from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
 from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
 from iotdb_cluster.apps.import_export.importer.stated_orders import date_form_in
@@ -72,8 +73,7 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     reads_annotations = not layout.form and not is_json
     if layout.format.startswith(CSV):
         if tables := influx_tables(path, head, layout):
-            layouts = [layout, *(replace(deepcopy(layout), emptied_lines=0) for _ in tables[1:])]
-            return [(_influx_table(path, each, own), own) for each, own in zip(tables, layouts, strict=True)]
+            return [*_open_influx_tables(path, tables, layout)]
         if layout.form == INFLUX:
             raise ValueRefused(
                 f"{layout.file}: --form {INFLUX} needs a file that begins with the header of InfluxDB, such as "
@@ -105,6 +105,28 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
     if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
         layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
     return [(rows, layout)]
+
+
+def _open_influx_tables(path: Path, tables: Sequence[InfluxTable], layout: Layout) -> list[tuple[Table, Layout]]:
+    """Give each table a layout. The unit of the timestamps and --skip-column are judged by the whole file."""
+    layouts = [layout, *(replace(deepcopy(layout), emptied_lines=0) for _ in tables[1:])]
+    opened = [(_influx_table(path, table, own), own) for table, own in zip(tables, layouts, strict=True)]
+    headings = {heading for own in layouts for heading in own.headings}
+    for own in layouts:
+        own.skip_columns = [name for name in own.skip_columns if name in own.headings or name not in headings]
+    # The nanoseconds of a sensor whose clock is not set look like seconds of any year.
+    if not layout.time_format and any(_has_nanoseconds(table, own) for table, own in opened):
+        for own in layouts:
+            own.time_format = "ns"
+    return opened
+
+
+def _has_nanoseconds(table: Table, layout: Layout) -> bool:
+    sample = sample_of(table) if list(layout.time_columns) == ["time"] else []
+    if not sample:
+        return False
+    times = sample[layout.place_of("time", "--time-column")]
+    return bool(pc.any(pc.match_substring_regex(times, r"^\d{18,19}$")).as_py())
 
 
 def _influx_table(path: Path, table: InfluxTable, layout: Layout) -> Table:
