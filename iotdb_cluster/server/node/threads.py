@@ -113,15 +113,22 @@ _Queue = queue.SimpleQueue[Callable[[], None] | None]
 class Background:
     """A thread for flushing and compaction, and one for urgent work. Work that raises ends the node.
 
-    A thread calls `tidy_up` once it had no work for `idle_s`.
+    A thread calls `tidy_up` once it had no work for `idle_s`. If it never rests, it does so between two jobs, after
+    each `busy_s`. A long series of merges would otherwise keep hundreds of megabytes that it has freed.
     """
 
     def __init__(
-        self, on_fault: Callable[[BaseException], None], tidy_up: Callable[[], None], *, idle_s: float = 5.0
+        self,
+        on_fault: Callable[[BaseException], None],
+        tidy_up: Callable[[], None],
+        *,
+        idle_s: float = 5.0,
+        busy_s: float = 15.0,
     ) -> None:
         self._on_fault = on_fault
         self._tidy_up = tidy_up
         self._idle_s = idle_s
+        self._busy_s = busy_s
         self._usual: _Queue = queue.SimpleQueue()
         self._urgent: _Queue = queue.SimpleQueue()
         self._threads = [
@@ -144,20 +151,28 @@ class Background:
         return join_all(self._threads, ends_at_s)
 
     def _run(self, queued: _Queue) -> None:
-        is_tidy = True
-        while True:
-            try:
-                work = queued.get(timeout=None if is_tidy else self._idle_s)
-            except queue.Empty:
-                work = self._tidy_up
-            if work is None:
-                return
+        tidy_at_s = None
+        while (work := self._next_work(queued, tidy_at_s)) is not None:
+            if work is self._tidy_up:
+                tidy_at_s = None
+            elif tidy_at_s is None:
+                tidy_at_s = time.monotonic() + self._busy_s
             try:
                 work()
             except BaseException as error:  # noqa: BLE001 - reported, and the node ends
                 self._on_fault(error)
                 return
-            is_tidy = work is self._tidy_up
+
+    def _next_work(self, queued: _Queue, tidy_at_s: float | None) -> Callable[[], None] | None:
+        """Wait for the next thing to do. `tidy_at_s` is None if the thread has done nothing since it tidied up."""
+        if tidy_at_s is None:
+            return queued.get()
+        if time.monotonic() >= tidy_at_s:
+            return self._tidy_up
+        try:
+            return queued.get(timeout=self._idle_s)
+        except queue.Empty:
+            return self._tidy_up
 
 
 class Shutdown:

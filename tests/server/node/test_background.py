@@ -52,3 +52,13 @@ def test_a_thread_without_work_tidies_up_once() -> None:
             tidied.get(timeout=0.05)
     assert background.stop(PATIENCE_S)
     assert [] == faults
+
+
+def test_a_thread_that_always_has_work_tidies_up_between_its_jobs() -> None:
+    events: list[object] = []
+    background = Background(events.append, lambda: events.append("tidied"), idle_s=PATIENCE_S, busy_s=0)
+    for _ in range(2):
+        background.submit(lambda: events.append("worked"))
+    background.start()
+    assert background.stop(PATIENCE_S)
+    assert ["worked", "tidied", "worked", "tidied"] == events

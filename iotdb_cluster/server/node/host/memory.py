@@ -34,7 +34,7 @@ def keep_freed_memory() -> bool:
 def return_freed_memory() -> None:
     """Return what flushing and compaction have freed. Otherwise a node without load keeps 200 MB more than it needs.
 
-    Under load, the next points would need that memory again.
+    Under load, the next points need some of that memory again, so do not call this after each job.
     """
     pa.default_memory_pool().release_unused()
     if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
