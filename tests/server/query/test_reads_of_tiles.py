@@ -271,3 +271,20 @@ def test_groups_of_sparse_devices_keep_their_windows_without_values(seed):
         bench.write(tablet(device, {random.choice(TAGS): (DataType.INT64, [-1])}, [time]))
         if random.random() < 0.5:
             bench.flush()
+
+
+def test_an_aggregate_of_sparse_files_makes_no_empty_cells(monkeypatch):
+    """With thousands of tags, these would be nearly all of its work."""
+    monkeypatch.setattr(sparse, "CELLS_PER_POINT", 1)
+    bench = controller(own_time)
+    rows = {}
+    for path, points in all_points(bench).items():
+        device, _, tag = path.rpartition(".")
+        for time, value in points:
+            rows.setdefault((device, time), {})[tag, DataType.INT64] = value
+    functions = PartialFunction.COUNT, PartialFunction.SUM, PartialFunction.MAX_TIME
+    partials = tuple(Partial(function, (tag, DataType.INT64)) for function in functions for tag in TAGS)
+    scan = DeviceScan(["root.sg.plc"], None, 1, 29, RowChoice.ALL, aggregation=Aggregation([0], partials, 3))
+    monkeypatch.setattr(sparse.SparseColumn, "values", property(lambda _: pytest.fail("a cell for each row")))
+
+    check_answer(scan, rows, answer_of(bench.store, scan, LARGE_PAGES))

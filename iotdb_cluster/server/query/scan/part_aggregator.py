@@ -15,7 +15,8 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
 from iotdb_cluster.storage.columns.series_table import ROW
-from iotdb_cluster.storage.columns.values import text_bytes_of
+from iotdb_cluster.storage.columns.sparse import SparseColumn
+from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
@@ -274,6 +275,8 @@ class _RowRuns:
         return _RowRuns(self._chunk, self._part_of[filled], self._windows[filled], begins[filled], ends[filled], rows)
 
     def of_column(self, column: Column, names: Sequence[str], *, with_times: bool) -> _Runs:
+        if isinstance(column, SparseColumn) and self._rows is None:
+            return self._of_sparse(column, names, with_times=with_times)
         if column.valid is not None:
             with_values = self.only(np.flatnonzero(column.valid if self._rows is None else column.valid[self._rows]))
             if with_values is None:
@@ -283,6 +286,17 @@ class _RowRuns:
         first, last = self._times if with_times else (_NOTHING, _NOTHING)
         return _Runs(self._windows, RunStatistics(self._part_of, self._counts, first, last, partials))
 
+    def _of_sparse(self, column: SparseColumn, names: Sequence[str], *, with_times: bool) -> _Runs:
+        """Visit only the values. The row group has rows for thousands of other columns."""
+        found = Runs(self._begins, self._ends).statistics(self._all_times, column, names)
+        first, last = (found.first, found.last) if with_times else (_NOTHING, _NOTHING)
+        of_parts = RunStatistics(self._part_of[found.runs], found.counts, first, last, found.partials)
+        return _Runs(self._windows[found.runs], of_parts)
+
+    @cached_property
+    def _all_times(self) -> Times:
+        return self._chunk.source.times(self._chunk.number)
+
     @cached_property
     def _times(self) -> tuple[Positions, Positions]:
         """The first and the last time of each run."""
@@ -290,7 +304,7 @@ class _RowRuns:
         is_by_part = len(self._counts) == len(parts) and parts[:, WHOLE].all()
         if is_by_part and np.array_equal(self._counts, (parts[:, END] - parts[:, BEGIN])[self._part_of]):
             return parts[self._part_of, FIRST], parts[self._part_of, LAST]
-        times = self._chunk.source.times(self._chunk.number)
+        times = self._all_times
         if self._rows is None:
             return times[self._begins], times[self._ends - 1]
         return times[self._rows[self._begins]], times[self._rows[self._ends - 1]]
