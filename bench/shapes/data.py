@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -122,11 +123,8 @@ def _states(points: Numbers) -> NDArray[Any]:
     return np.array([b'{"cycle": %d, "recipe": %s}' % (point, _RECIPE) for point in points.tolist()], object)
 
 
-def _noise(size: int) -> Callable[[Numbers], NDArray[Any]]:
-    def values(points: Numbers) -> NDArray[Any]:
-        return np.array([np.random.SFC64(point).random_raw(size // 8).tobytes() for point in points.tolist()], object)
-
-    return values
+def _noise(size: int, points: Numbers) -> NDArray[Any]:
+    return np.array([np.random.SFC64(point).random_raw(size // 8).tobytes() for point in points.tolist()], object)
 
 
 def _messages(points: Numbers) -> NDArray[Any]:
@@ -140,9 +138,9 @@ def _messages(points: Numbers) -> NDArray[Any]:
 SHAPES = (
     Shape("fleet", 2_000, 10, MINUTE_MS, 1_440, 30, _decimals, pa.float64()),
     Shape("machine", 1, 20, MINUTE_MS, 365 * 1_440, 28_800, _decimals, pa.float64()),
-    Shape("sparse", 1, 5_000, 10 * MINUTE_MS, 288, 36, _decimals, pa.float64(), is_sparse=True),
+    Shape("sparse", 1, 5_000, 10 * MINUTE_MS, 144, 36, _decimals, pa.float64(), is_sparse=True),
     Shape("json", 1, 1, MINUTE_MS, 4 * 1_440, 240, _states, pa.string(), point_cells=750),
-    Shape("waveforms", 4, 1, MINUTE_MS, 1_800, 90, _noise(16_384), pa.binary(), point_cells=512),
-    Shape("pictures", 4, 1, 60 * MINUTE_MS, 28, 1, _noise(MIB), pa.binary(), point_cells=32_768),
+    Shape("waveforms", 4, 1, MINUTE_MS, 1_800, 90, partial(_noise, 16_384), pa.binary(), point_cells=512),
+    Shape("pictures", 4, 1, 60 * MINUTE_MS, 28, 1, partial(_noise, MIB), pa.binary(), point_cells=32_768),
     Shape("messages", 4, 1, 10_000, 10_050, 1_000, _messages, pa.string(), point_cells=80),
 )

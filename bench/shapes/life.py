@@ -33,8 +33,11 @@ class Cost(NamedTuple):
 class Life:
     """`costs` has the results by kind of work, and None for work that was refused."""
 
-    def __init__(self, cluster: SmallCluster, other: SmallCluster, shape: Shape, steps: int, command_s: float) -> None:
+    def __init__(
+        self, name: str, cluster: SmallCluster, other: SmallCluster, shape: Shape, steps: int, command_s: float
+    ) -> None:
         """`other` receives the pipe and the restore. They and some other work are stopped after `command_s`."""
+        self._name = name
         self._cluster = cluster
         self._other = other
         self._shape = shape
@@ -162,7 +165,7 @@ class Life:
         try:
             yield
         except RequestError as refusal:
-            print(f"{self._shape.name}: {work}: {refusal}", file=sys.stderr)
+            print(f"{self._name}: {work}: {refusal}", file=sys.stderr)
             self.costs[work] = None
             return
         growth_mb = max(self._watch.growth_mb(pid, before_mb.get(pid, self._idle_mb), from_s) for pid in cluster.pids)
@@ -200,4 +203,4 @@ class Life:
             cost = cost._replace(cpu_s=None)
         self.costs[work] = cost
         spent = "stopped" if cost.cpu_s is None else f"{cost.cpu_s:.1f} CPU s"
-        print(f"{self._shape.name}: {work}: {cost.memory_mb:.0f} MB, {spent}", file=sys.stderr, flush=True)
+        print(f"{self._name}: {work}: {cost.memory_mb:.0f} MB, {spent}", file=sys.stderr, flush=True)

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
@@ -27,18 +28,18 @@ _QUIET_SHARE = 0.08
 
 
 class SmallCluster(Cluster):
-    """Nodes of the same release as another cluster, each as on a machine with 2 GB."""
+    """Nodes of the release in the directory `source`, each as on a machine with 2 GB."""
 
-    def __init__(self, like: Cluster, name: str, nodes: int, partition_cells: int = PARTITION_CELLS) -> None:
-        super().__init__(like.directory.with_name(name), nodes)
-        self.source_directory = like.source_directory
+    def __init__(self, directory: Path, source: Path, nodes: int, partition_cells: int = PARTITION_CELLS) -> None:
+        super().__init__(directory, nodes)
+        self.source_directory = source
         self._partition_cells = partition_cells
         self._jobs = self.directory / small_node.JOBS
 
     @contextmanager
     def running(self, *, records_jobs: bool = False, **settings: Any) -> Iterator["SmallCluster"]:
         """Start on an empty directory, and remove it afterwards. The rate of copies has no effect on memory."""
-        self.directory.mkdir()
+        self.directory.mkdir(parents=True)
         if records_jobs:
             self._jobs.touch()
         try:

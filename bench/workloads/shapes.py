@@ -1,8 +1,12 @@
 """The memory of nodes on machines with 2 GB, for data of unusual shapes."""
 
 from collections.abc import Iterator, Mapping
+from concurrent.futures import Executor, Future, ProcessPoolExecutor
 from contextlib import suppress
+from functools import partial
 from itertools import zip_longest
+from multiprocessing import get_context
+from pathlib import Path
 
 import psutil
 
@@ -23,39 +27,64 @@ NOISE_MB = 32
 NOISE_S = 1
 PARTITION_SHARE = 0.6
 """A partition has at most so much of a history. In a plant, the other series would fill it, and have it ordered."""
+LIVES_AT_ONCE = 2
+"""Each has its own nodes, and keeps about one core busy."""
+JOB_KINDS = ("flushes", "merges", "ordering", "summaries", "splits")
 KILL_MB = 1_536
+
+Costs = Mapping[str, Cost | None]
 
 
 def shapes(run: Run) -> None:
     """Memory and CPU time of all work that holds rows, for seven shapes at a usual size and at ten times that."""
     for like in run.clusters:
         like.stop()
-        for shape in SHAPES:
-            name = f"{like.name}, {shape.name}" if isinstance(like, EarlierRelease) else shape.name
-            sizes = [size for size in SIZES if run.only in f"{shape.name} {size}"]
-            costs = [_measure(run, like, shape, name, size) for size in sizes]
-            if len(costs) == len(SIZES):
-                _mark_growth(name, *costs)
+        with ProcessPoolExecutor(LIVES_AT_ONCE, get_context("spawn")) as processes:
+            lives = {shape: _begin_lives(processes, run, like, shape) for shape in SHAPES}
+            for shape, by_size in lives.items():
+                name = f"{like.name}, {shape.name}" if isinstance(like, EarlierRelease) else shape.name
+                costs = {size: life.result() for size, life in by_size.items()}
+                for size, own in costs.items():
+                    _keep(run, name, size, own, points=_steps_of(run, shape, size) * shape.series)
+                if len(costs) == len(SIZES):
+                    _mark_growth(name, *costs.values())
 
 
-def _measure(run: Run, like: Cluster, shape: Shape, name: str, size: str) -> Mapping[str, Cost | None]:
-    steps = SIZES[size] * run.scaled(shape.usual_steps, least=8)
-    points = steps * shape.series
-    partition_cells = min(PARTITION_CELLS, round(PARTITION_SHARE * points * shape.point_cells))
+def _steps_of(run: Run, shape: Shape, size: str) -> int:
+    return SIZES[size] * run.scaled(shape.usual_steps, least=8)
+
+
+def _begin_lives(processes: Executor, run: Run, like: Cluster, shape: Shape) -> dict[str, Future[Costs]]:
+    live = partial(_live, shape, like.source_directory, 3 * run.seconds)
+    return {
+        size: processes.submit(live, like.directory.with_name(f"{shape.name}-{size}"), _steps_of(run, shape, size))
+        for size in SIZES
+        if run.only in f"{shape.name} {size}"
+    }
+
+
+def _live(shape: Shape, source: Path, command_s: float, directory: Path, steps: int) -> Costs:
+    partition_cells = min(PARTITION_CELLS, round(PARTITION_SHARE * steps * shape.series * shape.point_cells))
     with (
-        SmallCluster(like, "measured", 1, partition_cells).running(records_jobs=True) as cluster,
-        SmallCluster(like, "receiver", 1).running() as other,
+        SmallCluster(directory / "measured", source, 1, partition_cells).running(records_jobs=True) as cluster,
+        SmallCluster(directory / "receiver", source, 1).running() as other,
     ):
-        life = Life(cluster, other, shape, steps, command_s=3 * run.seconds)
+        life = Life(directory.name, cluster, other, shape, steps, command_s)
         life.play()
-    for work, cost in life.costs.items():
-        run.keep(f"{name}: {work}", f"{size}, MB", None if cost is None else cost.memory_mb)
-        if cost is not None and cost.cpu_s is not None:
-            run.keep(f"{name}: {work}", f"{size}, CPU ns a point", 1e9 * cost.cpu_s / points)
     return life.costs
 
 
-def _mark_growth(name: str, usual: Mapping[str, Cost | None], tenfold: Mapping[str, Cost | None]) -> None:
+def _keep(run: Run, name: str, size: str, costs: Costs, points: int) -> None:
+    for work, cost in costs.items():
+        run.keep(f"{name}: {work}", f"{size}, MB", None if cost is None else cost.memory_mb)
+        if cost is not None and cost.cpu_s is not None:
+            run.keep(f"{name}: {work}", f"{size}, CPU ns a point", 1e9 * cost.cpu_s / points)
+    for row, kinds in {"any job": JOB_KINDS, "any query": [work for work in costs if work.startswith("query")]}.items():
+        own = [costs[work] for work in kinds if work in costs]
+        run.keep(f"{name}: {row}", f"{size}, MB", None if None in own else max(cost.memory_mb for cost in own))
+
+
+def _mark_growth(name: str, usual: Costs, tenfold: Costs) -> None:
     for work, before in usual.items():
         after = tenfold.get(work)
         if before is None or after is None:
@@ -89,7 +118,8 @@ def small_machines(run: Run) -> None:
     steps = {shape: run.scaled(2 * shape.usual_steps, least=8) for shape in SHAPES}
     for like in run.clusters:
         like.stop()
-        with SmallCluster(like, "small", 3).running(with_gateways=True) as cluster:
+        cluster = SmallCluster(like.directory.with_name("small"), like.source_directory, 3)
+        with cluster.running(with_gateways=True):
             killer = _Killer(cluster)
             with repeating(killer.look, 0.02):
                 for stage in _stages(cluster, steps):
