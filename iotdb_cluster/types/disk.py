@@ -98,6 +98,9 @@ class Disk(Protocol):
     def size(self, path: str) -> int:
         """Length of a file."""
 
+    def is_linked(self, path: str) -> bool:
+        """True if a file has another hard link, so that deleting it frees nothing. False if it cannot be found."""
+
     def directory_size(self, path: str) -> DirectorySize:
         """Add up the files below a directory. It leaves out what it cannot read, because the sum is only advice."""
 

@@ -309,6 +309,10 @@ class SimDisk:
         file = self._file(path)
         return max(len(file.content), len(file.old))
 
+    def is_linked(self, path: str) -> bool:
+        own = self._files.get(path)
+        return sum(file is own for file in self._files.values()) > 1
+
     def directory_size(self, path: str) -> DirectorySize:
         inside = {id(file): self.size(name) for name, file in self._files.items() if name.startswith(f"{path}/")}
         outside = {id(file) for name, file in self._files.items() if not name.startswith(f"{path}/")}

@@ -150,6 +150,17 @@ class CopyAttempt:
     def _kept_aside(self, own: Manifest, plan: CopyPlan) -> set[DataFile]:
         return {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
 
+    def _linked(self, own: Manifest, plan: CopyPlan) -> set[DataFile]:
+        """The replaced files that stay on the disk under another name, such as in the directory of an earlier node."""
+        disk, directory = self._context.disk, self._store.history.directory
+        kept = {file.directory_path for file in plan.manifest.files}
+        replaced = [file for file in own.files if file.directory_path not in kept]
+        return {file for file in replaced if disk.is_linked(f"{directory}/{file.directory_path}")}
+
+    def _frees_space(self, plan: CopyPlan, own: Manifest) -> bool:
+        shrunk_bytes = _size_of(own.files) - _size_of(plan.manifest.files)
+        return shrunk_bytes > _size_of(self._linked(own, plan))
+
     def _note_plan(self, plan: CopyPlan) -> None:
         total_bytes = self._installed_bytes + _size_of(plan.fetched)
         copied_bytes = total_bytes - self._staging.missing_bytes(plan.fetched)
@@ -158,7 +169,8 @@ class CopyAttempt:
     def _fits(self, plan: CopyPlan, own: Manifest) -> bool:
         """True if all that differs fits beside the old files, once the files of outdated plans are removed."""
         self._staging.remove_all_but(_new_files(plan, own))
-        return self._staging.missing_bytes(plan.fetched) <= self._usable_bytes(frees_space=_frees_space(plan, own))
+        usable_bytes = self._usable_bytes(frees_space=self._frees_space(plan, own))
+        return self._staging.missing_bytes(plan.fetched) <= usable_bytes
 
     async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan:
         """The part of a plan that makes room for the rest. Without one, it is the whole plan, which must wait."""
@@ -183,7 +195,7 @@ class CopyAttempt:
 
         No range is replaced unless all can be, so such a step requires the room of the later ones, too.
         """
-        steps = CopySteps(own, plan.manifest, self._kept_aside(own, plan))
+        steps = CopySteps(own, plan.manifest, self._kept_aside(own, plan) | self._linked(own, plan))
         if (step := steps.without_deleted_files()) is not None:
             return step, 0
         for unknown in plan.unavailable:
@@ -193,7 +205,7 @@ class CopyAttempt:
         files = [file for file in _new_files(plan, own) if file not in self._earlier]
         staged_bytes = _size_of(files) - self._staging.missing_bytes(files)
         needed_bytes = steps.needed_bytes - staged_bytes
-        if needed_bytes > self._usable_bytes(frees_space=_frees_space(plan, own)):
+        if needed_bytes > self._usable_bytes(frees_space=self._frees_space(plan, own)):
             return None, needed_bytes
         # The other half of the room is left to the other groups of this node.
         return steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2), needed_bytes
@@ -264,7 +276,7 @@ class CopyAttempt:
         """Make the files durable and verified that the store lacks. Return the limit for further writes."""
         fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
-        space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=_frees_space(plan, own))
+        space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=self._frees_space(plan, own))
         for path, periods in plan.periods.items():
             for period, checksum in periods:
                 if checksum is not None:
@@ -376,10 +388,6 @@ def _only_undeleted(holding: Holding) -> Holding:
 
 def _size_of(files: Iterable[DataFile]) -> int:
     return sum(file.size for file in files)
-
-
-def _frees_space(plan: CopyPlan, own: Manifest) -> bool:
-    return _size_of(plan.manifest.files) < _size_of(own.files)
 
 
 def _new_files(plan: CopyPlan, own: Manifest) -> list[DataFile]:

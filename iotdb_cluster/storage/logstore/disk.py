@@ -229,6 +229,10 @@ class RealDisk:
         with _as_storage_failure("size", path):
             return os.stat(self._at(path)).st_size
 
+    def is_linked(self, path: str) -> bool:
+        with _as_storage_failure("look for", path):
+            return os.path.exists(self._at(path)) and os.stat(self._at(path)).st_nlink > 1
+
     def directory_size(self, path: str) -> DirectorySize:
         files: dict[int, os.stat_result] = {}
         name_counts = Counter[int]()

@@ -84,7 +84,7 @@ class Return:
             self.leader.flush()
         return self
 
-    def copy(self, log_bytes=0, **options):
+    def copy(self, log_bytes=0, granted_bytes=0, **options):
         """Return the bytes that were fetched before each install."""
         store, disk = self.follower.store, self.follower.disk
         source = Source(self.leader.store, self.leader.disk, **options)
@@ -95,7 +95,8 @@ class Return:
 
         async def run(data):
             offer = replace(RemoteHistory.of(data, source.list_periods), log_bytes=log_bytes)
-            copy = CopyAttempt(context_of(disk, source), GROUP, store, offer, STAGED, self.reports.append)
+            context = context_of(disk, source)
+            copy = CopyAttempt(context, GROUP, store, offer, STAGED, self.reports.append, lambda: granted_bytes)
             while not fetched or store.awaited is not None:
                 async with copy.staged(may_take_step) as result:
                     assert disk.used_bytes <= disk.capacity_bytes
@@ -173,6 +174,30 @@ def test_disputed_files_make_no_room_because_they_are_kept():
     scene.follower.store.history.disputes.add("root.sg", [MarkedSpan(0, 1_000)])
     with pytest.raises(DiskNearlyFull):
         scene.copy()
+    assert scene.follower.store.awaited is None
+
+
+def link_into_earlier_node(scene):
+    for file in files_of(scene.follower):
+        scene.follower.disk.link(f"{DIRECTORY}/{file.directory_path}", f"left-1/{file.name}")
+
+
+def test_files_that_are_shared_with_an_earlier_node_make_no_room():
+    scene = with_prices()
+    link_into_earlier_node(scene)
+    with pytest.raises(DiskNearlyFull):
+        scene.copy()
+    assert scene.follower.store.awaited is None
+    disk = scene.follower.disk
+    disk.capacity_bytes = disk.used_bytes + scene.reports[-1].needed_bytes
+    scene.copy()
+
+
+def test_a_copy_gets_nothing_of_the_reserve_for_dropping_shared_files():
+    scene = Return(spare_days=0).miss(ExpirePlan("root.sg", 299), day(DAYS))
+    link_into_earlier_node(scene)
+    with pytest.raises(DiskNearlyFull):
+        scene.copy(granted_bytes=MIB // 4)
     assert scene.follower.store.awaited is None
 
 

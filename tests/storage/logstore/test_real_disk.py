@@ -393,7 +393,9 @@ def test_a_killed_process_loses_nothing_that_it_had_synced(tmp_path: Path) -> No
 def test_a_link_outlasts_the_first_name_and_takes_no_room(tmp_path):
     disk = RealDisk(tmp_path)
     disk.write_durably("data/1/a", b"points")
+    assert not any(map(disk.is_linked, ["data/1/a", "missing"]))
     assert disk.link("data/1/a", "data/2/root.b/b")
+    assert disk.is_linked("data/1/a")
     assert (tmp_path / "data/1/a").samefile(tmp_path / "data/2/root.b/b")
     disk.remove("data/1/a")
     assert b"points" == disk.read("data/2/root.b/b")

@@ -74,6 +74,10 @@ class MemoryDisk:
     def link(self, old: str, new: str) -> bool:
         return False
 
+    def is_linked(self, path: str) -> bool:
+        own = self.files.get(path)
+        return sum(data is own for data in self.files.values()) > 1
+
     def rename(self, old: str, new: str) -> None:
         self.step("rename", old)
         self.files[new] = self.files.pop(old)
