@@ -58,9 +58,15 @@ class OptionalJobs:
         self._was_memory_short = False
         self._check_memory_at_ms = 0
 
-    def open(self) -> None:
-        """Pause the jobs during which the node keeps dying. Their pauses begin at this start."""
-        self._unfinished = load_unfinished_jobs(self._disk, self._path)
+    def open(self, has_file: Callable[[GroupId, str], bool]) -> None:
+        """Pause the jobs during which the node keeps dying. Their pauses begin at this start.
+
+        A job whose inputs are all gone is never repeated, so nothing else would remove its record.
+        """
+        recorded = load_unfinished_jobs(self._disk, self._path)
+        self._unfinished = [job for job in recorded if any(has_file(job.group, path) for path in job.inputs)]
+        if self._unfinished != recorded:
+            save_unfinished_jobs(self._disk, self._path, self._unfinished)
         for job in self._unfinished:
             if job.deaths >= SUSPICIOUS_DEATHS:
                 self._pause(job.group, job.inputs, FailureCause.DEATHS, least_attempts=job.deaths)

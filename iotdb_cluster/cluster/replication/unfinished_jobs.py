@@ -18,9 +18,6 @@ from iotdb_cluster.types.identity import GroupId
 
 log = structlog.get_logger()
 
-JOBS_MAX = 256
-"""A job whose inputs have been deleted is never repeated. Its record stays until so many newer ones displace it."""
-
 _FILE_MAX_BYTES = 16 * MIB
 _CRC_BYTES = 4
 
@@ -50,7 +47,7 @@ def save_unfinished_jobs(disk: Disk, path: str, jobs: Sequence[UnfinishedJob]) -
     """Replace the records. Without any, there is no file."""
     try:
         if jobs:
-            disk.write_durably(path, _encoded(jobs[-JOBS_MAX:]))
+            disk.write_durably(path, _encoded(jobs))
         else:
             disk.remove(path)
     except StorageFailure as failure:

@@ -288,7 +288,7 @@ class ClusterNode:
         if not is_blind:
             self._controllers.replicas.begin_cold_start()
         for jobs in self.context.optional_jobs.values():
-            jobs.open()
+            jobs.open(self._has_file)
         self._directory.record_start()
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=is_blind)
 
@@ -301,6 +301,10 @@ class ClusterNode:
             f"node {self.identity.identifier} was removed from its cluster, and stays out. "
             f"'iotdb-cluster rejoin {address_text(self.context.me.meta_address)}' lets it join as a new node"
         )
+
+    def _has_file(self, group: GroupId, path: str) -> bool:
+        member = self.groups.get(group)
+        return member is not None and member.store.files.has_file(path)
 
     def _open_data_group(self, group: GroupId, recovered: RecoveredGroup) -> None:
         header = self.find(NodeId(group)) or Node("", 0, NodeId(group), 0)

@@ -22,6 +22,7 @@ class Node:
         self.disk = SimDisk(Random(1))
         self.time_ms = 0
         self.memory = PLENTY
+        self.deleted = ""
         self.start()
 
     def now_ms(self):
@@ -29,7 +30,7 @@ class Node:
 
     def start(self):
         self.jobs = OptionalJobs(Work.FOLDS, self.disk, self, lambda: self.memory)
-        self.jobs.open()
+        self.jobs.open(lambda group, path: path not in self.deleted)
 
     def merge(self, paths, group=GROUP):
         return self.jobs.attempt(group, [SimpleNamespace(directory_path=path) for path in paths])
@@ -73,6 +74,17 @@ def test_a_restart_during_the_pause_neither_ends_nor_doubles_it(node):
     assert "ab" == node.paused
     node.time_ms += 1
     assert "" == node.paused
+
+
+def test_a_start_forgets_a_job_once_all_its_inputs_are_gone(node):
+    node.die_in_merge("ab")
+    node.deleted = "a"
+    node.die_in_merge("ab")
+    assert "ab" == node.paused
+    node.deleted = "ab"
+    node.start()
+    assert "" == node.paused
+    assert [] == node.disk.files()
 
 
 def test_a_failed_proof_is_no_death(node):
