@@ -43,6 +43,9 @@ RELEASE_0_3_0 = "1738ebf3"
 RELEASE_0_8_0 = "1d4c710f"
 """The first release of format 9. Its merges could write broken files."""
 
+RELEASE_0_9_0 = "9dc3a429"
+"""The first release of format 10. It must ignore the caches and optional fields of the later ones."""
+
 FORMER_DEPENDENCIES = {1: ["lark==1.3.1"], 2: ["lark==1.3.1"]}
 
 
@@ -83,10 +86,11 @@ class ShortPartitions(Release):
     """Its nodes have partitions of so many cells. From format 10 on, they order their spans within seconds."""
 
     cells: int
+    may_order: bool = True
 
     def python(self, *arguments, **more):
         if arguments[:2] == ("-m", "iotdb_cluster"):
-            script = "quick_ordering.py" if self.format >= 10 else "short_partitions.py"
+            script = "quick_ordering.py" if self.may_order and self.format >= 10 else "short_partitions.py"
             arguments = (Path(__file__).with_name(script), self.cells, *arguments[2:])
         return super().python(*arguments, **more)
 
