@@ -5,13 +5,15 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves import copies
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
-from iotdb_cluster.cluster.controllers.moves.move_files import MoveCopier
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveCopier, Pace
 from iotdb_cluster.cluster.controllers.moves.planner import MovePlanner
 from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
 from iotdb_cluster.errors import Busy
+from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.slots.moves import MoveStep
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scheduler import MS
@@ -83,6 +85,21 @@ def test_a_stuck_fence_ends_before_a_write_fails_and_the_next_one_may_last_twice
         plant.spread()
         assert [10, 20] == [plant.fence_seconds(plant.write), plant.fence_seconds()]
     plant.check_end()
+
+
+def test_failing_attempts_at_the_last_files_do_not_keep_a_fence_up(monkeypatch):
+    fetch = MoveCopier.fetch
+
+    async def fail_behind_fence(copier, wanted):
+        if wanted.pace is Pace.AT_ONCE:
+            await pause(Deadline.after(wanted.member.context.clock, 2_000))
+            raise Busy("the source has stopped sending")
+        await fetch(copier, wanted)
+
+    plant = Plant(monkeypatch, nodes=2, replicas=1)
+    monkeypatch.setattr(MoveCopier, "fetch", fail_behind_fence)
+    plant.spread()
+    assert 10 <= plant.fence_seconds(plant.write) < 20
 
 
 def play_last_files_on_a_slow_link(monkeypatch):

@@ -12,7 +12,7 @@ from tests.apps.backup.conftest import Server
 from tests.apps.backup.faults import flip_a_bit
 from tests.apps.backup.published import DAY
 from tests.apps.backup.test_tiles import DAYS, SETTINGS, order, saved_tiles
-from tests.nodes.rig import one_node, wait_for
+from tests.nodes.rig import CALM, new_nodes, one_node, running, wait_for, wait_until_settled
 from tests.storage.timeseries.ordered import PUMPS
 
 pytestmark = pytest.mark.slow
@@ -26,6 +26,7 @@ class Plant:
     def __init__(self, server, dest):
         self.server = server
         self.dest = dest
+        self.pumps = PUMPS
         self.points = {}
         self.types = {}
 
@@ -39,12 +40,15 @@ class Plant:
 
     def load(self):
         for day in range(DAYS):
-            for pump in PUMPS:
+            for pump in self.pumps:
                 self.write(pump, TIMES[4 * day : 4 * day + 4])
             self.server.sql("FLUSH")
         self.server.run("backup", self.dest)
-        order(self.server)
+        self.order()
         assert 0 == saved_tiles(self.server, self.dest)
+
+    def order(self):
+        order(self.server)
 
     def drop(self, pump):
         self.server.sql(f"DELETE TIMESERIES root.a.{pump}.v")
@@ -70,19 +74,49 @@ class Plant:
 
     def saved_deletions(self):
         with open_archive(str(self.dest), to_write=False) as archive:
-            (part,) = archive.load(archive.chosen(None)).databases["root.a"]
-        return part.content.deletions
+            parts = archive.load(archive.chosen(None)).databases["root.a"]
+        return [part.content.deletions for part in parts]
+
+
+class SpreadPlant(Plant):
+    """Each node has one region, with as many pumps as a whole plant. Its backup restricts deletions to buckets."""
+
+    def __init__(self, nodes, dest):
+        self._servers = [Server(node.client_address, node) for node in nodes]
+        super().__init__(self._servers[0], dest)
+        self.server.sql(f"CREATE DATABASE root.a WITH DATA_REGION_GROUP_NUM={len(nodes)}")
+        report = nodes[0].report()
+        by_region = {}
+        for pump in (f"pump{number}" for number in range(100)):
+            by_region.setdefault(report.header_of(f"root.a.{pump}"), []).append(pump)
+        assert len(nodes) == len(by_region)
+        self.pumps = [pump for pumps in by_region.values() for pump in pumps[: len(PUMPS)]]
+
+    def order(self):
+        for server in self._servers:
+            order(server)
 
 
 @pytest.fixture
-def plant(tmp_path, monkeypatch):
+def plant(request, tmp_path, monkeypatch):
     monkeypatch.setattr("iotdb_cluster.server.node.process.store_settings", lambda settings: SETTINGS)
     # These tiny files are mostly footer, so their sizes say nothing about deleted points.
     monkeypatch.setattr("iotdb_cluster.apps.backup.reuse._LARGER_MAX", 100)
-    with one_node(tmp_path / "node") as node:
-        yield Plant(Server(node.client_address, node), tmp_path / "dest")
+    if getattr(request, "param", "whole") == "spread":
+        with running(new_nodes(tmp_path / "nodes", 2, replica_num=1, **CALM)) as nodes:
+            wait_until_settled(nodes)
+            yield SpreadPlant(nodes, tmp_path / "dest")
+    else:
+        with one_node(tmp_path / "node") as node:
+            yield Plant(Server(node.client_address, node), tmp_path / "dest")
 
 
+whole_and_spread = pytest.mark.parametrize(
+    "plant", ["whole", pytest.param("spread", marks=pytest.mark.long)], indirect=True
+)
+
+
+@whole_and_spread
 def test_a_series_is_widened_twice_and_deleted_and_no_tile_is_copied(plant, monkeypatch):
     plant.load()
     for data_type in ("INT64", "DOUBLE"):
@@ -98,12 +132,15 @@ def test_a_series_is_widened_twice_and_deleted_and_no_tile_is_copied(plant, monk
     assert deletions == plant.saved_deletions()
 
 
+@whole_and_spread
 def test_an_old_deletion_is_applied_only_if_it_has_run_again(plant):
     plant.write("pump1", [0])
     plant.server.sql("FLUSH")
     plant.drop("pump1")
     plant.load()
     plant.drop("pump2")
+    # With a new type, each guess of the deletions needs a checksum of its own.
+    plant.widen("pump3", "INT64")
     assert 0 == plant.back_up()
     plant.drop("pump1")
     assert 0 == plant.back_up()
@@ -137,6 +174,7 @@ def test_only_the_deleted_series_is_decoded(plant, monkeypatch):
 
 
 @pytest.mark.parametrize("cause", ["overwrite", "decay"])
+@whole_and_spread
 def test_a_deleted_series_hides_no_other_difference(plant, cause):
     plant.load()
     plant.drop("pump1")
@@ -158,11 +196,12 @@ def test_a_span_in_which_an_expiry_advances_is_copied_instead_of_being_read_ever
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
+@whole_and_spread
 def test_each_restore_equals_the_model_after_random_changes(plant, seed):
     draw = random.Random(seed)
     plant.load()
     for _ in range(16):
-        pump = draw.choice(PUMPS)
+        pump = draw.choice(plant.pumps)
         step = draw.choice(["drop", "delete", "delete", "widen", "write"])
         if step == "write" or pump not in plant.types:
             time = draw.choice([draw.choice(TIMES), 8 * DAY, 9 * DAY, 10 * DAY])

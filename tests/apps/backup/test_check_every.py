@@ -5,7 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from iotdb_cluster.apps.backup import backups, saved_files
+from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.storage.timeseries.history import tested_files
+from iotdb_cluster.storage.timeseries.parquet.usable import Miswritten
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.apps.backup.conftest import command
 
 pytestmark = pytest.mark.slow
@@ -116,3 +119,28 @@ def test_a_backup_decodes_a_file_once_for_each_decoder_but_verify_does_so_always
 
     server.run("backup", tmp_path / "saved", "--verify")
     assert 3 == decode.call_count
+
+
+def test_only_a_file_that_was_decoded_without_a_fault_counts_as_tested(server, tmp_path, monkeypatch):
+    saved = tmp_path / "saved"
+
+    def status_and_tested():
+        done = command("backup", saved, "--node", server.address)
+        with open_archive(str(saved), to_write=False) as archive:
+            return done.status, len(archive.load(archive.chosen(None)).tested)
+
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    with monkeypatch.context() as too_large:
+        too_large.setattr(saved_files, "decoded_bytes", lambda path, limit_bytes: limit_bytes + MIB)
+        assert (0, 0) == status_and_tested()
+    assert (0, 1) == status_and_tested()
+
+    with open_archive(str(saved), to_write=False) as archive:
+        (file,) = archive.load(archive.chosen(None)).files
+        with archive.files.reading([file], tests_rows=False):
+            assert not archive.files.has_passed(file)
+
+    # A file that is copied again is tested again. Its fault then outweighs the earlier record.
+    (saved / saved_files.path_of(file)).unlink()
+    monkeypatch.setattr(saved_files, "check_content", Mock(side_effect=Miswritten(file.name, "a wrong page")))
+    assert (3, 0) == status_and_tested()
