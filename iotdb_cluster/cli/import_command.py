@@ -251,7 +251,7 @@ def _report(done: ImportResult, bad_rows: Path | None) -> None:
     for each in done.expired:
         complain(each)
     if done.bad:
-        where = f"read; see {bad_rows}" if bad_rows else f"written, such as {done.first_bad}. --bad-rows FILE lists all"
-        complain(f"{counted(done.bad, 'row')} could not be {where}")
+        where = f"; see {bad_rows}" if bad_rows else f", such as {done.first_bad}. --bad-rows FILE lists all"
+        complain(f"{counted(done.bad, 'row')} could not be written{where}")
     if done.bad or done.expired:
         raise typer.Exit(1)

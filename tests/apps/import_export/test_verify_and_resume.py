@@ -124,6 +124,7 @@ def test_a_resumed_import_keeps_its_refusals_and_verify_calls_them_expired(run, 
     done = run(*command, "--resume")
     assert (1, ["60 points"]) == said(done)
     assert "61 stored, 3 refused" in done.stderr
+    assert "could not be read" not in done.stderr
     assert (3 if form == "lp" else 0) == Path("bad.csv").read_text().count("keeps points for 30 days")
     expected = "62 points: 60 equal, 0 missing, 0 different, 2 expired (older than their TTL)"
     assert (0, [expected]) == said(run(*command, "--verify"))
