@@ -203,3 +203,10 @@ def test_a_prefix_that_whole_paths_ignore_gets_a_note(read):
     assert note == read(lines("time,root.pump.d.x", (T, 1))).notes
     assert note == read(lines("time,Device,x", (T, "root.pump.d", 1)), device_columns=["Device"]).notes
     assert "" == read(lines("time,root.p.d.x,y", (T, 1, 2))).notes
+
+
+def test_an_unset_clock_in_the_first_row_does_not_choose_the_unit_of_an_export(read):
+    text = lines("Time,root.p.d.x(FLOAT)", (10**9, 1), (T * 1_000, 2))
+    with pytest.raises(ValueRefused, match="implausible time .* --time-format"):
+        read(text, prefix="")
+    assert [10**9, T * 1_000] == read(text, prefix="", time_format="ms").times

@@ -38,16 +38,20 @@ _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "A
 def check_times(survey: Survey, options: ImportOptions) -> None:
     """Raise `ValueRefused` if a guessed format gives implausible times."""
     reader, layout = survey.reader, survey.reader.layout
-    # Files with whole paths come from a database like this one, where any number is a time.
+    # Files with whole paths come from a database like this one, where any number in its unit is a time.
     has_paths = not layout.prefix or layout.form == TOOL or any(each.startswith(WHOLE) for each in layout.headings)
     # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Seconds since a start would begin with 0.
     is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
     is_example = is_named and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
     is_unit_known = bool(options.time_format) or (layout.is_of_influxdb and layout.time_format == "ns")
-    if is_unit_known or options.start_time or has_paths or is_example or not survey.rows:
+    if is_unit_known or options.start_time or is_example or not survey.rows:
         return
+    # The first row chooses the unit. If its clock was not set, all other rows land thousands of years ahead.
+    is_scaled = layout.time_format in UNITS and layout.time_format != reader.precision.value
     for time in (survey.first, survey.last):
         year = 1970 + time // (reader.precision.per_second * YEAR_S)
+        if has_paths and not (is_scaled and year >= _NUMBER_YEARS.stop):
+            continue
         if reader.times.has_numbers and (year in _COUNTER_YEARS or year not in _NUMBER_YEARS):
             remedy = (
                 f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel. {advice_on_start(layout)}"
