@@ -100,17 +100,24 @@ class _Killer:
 
     def __init__(self, cluster: SmallCluster) -> None:
         self._cluster = cluster
-        self._children = {pid: [child.pid for child in psutil.Process(pid).children()] for pid in cluster.pids}
+        self._children: dict[int, list[int]] = {}
         self.peak_mb = 0.0
 
     def look(self) -> None:
         for pid in self._cluster.pids:
-            used_mb = sum(map(anonymous_mb, [pid, *self._children.get(pid, ())]))
+            used_mb = sum(map(anonymous_mb, [pid, *self._children_of(pid)]))
             self.peak_mb = max(self.peak_mb, used_mb)
             if used_mb > KILL_MB:
                 with suppress(psutil.NoSuchProcess):
                     psutil.Process(pid).kill()
                 raise AssertionError(f"a node was killed at {used_mb:.0f} MB")
+
+    def _children_of(self, pid: int) -> list[int]:
+        """Find the gateway of a node. That visits all processes, so it ends once the gateway has started."""
+        if not self._children.get(pid):
+            with suppress(psutil.NoSuchProcess):
+                self._children[pid] = [child.pid for child in psutil.Process(pid).children()]
+        return self._children.get(pid, [])
 
 
 def small_machines(run: Run) -> None:
@@ -121,7 +128,7 @@ def small_machines(run: Run) -> None:
         cluster = SmallCluster(like.directory.with_name("small"), like.source_directory, 3)
         with cluster.running(with_gateways=True):
             killer = _Killer(cluster)
-            with repeating(killer.look, 0.02):
+            with repeating(killer.look, 0.05):
                 for stage in _stages(cluster, steps):
                     run.add(f"{stage}, peak of a node with its gateway, MB", like, killer.peak_mb)
                     killer.peak_mb = 0
