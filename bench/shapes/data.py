@@ -10,6 +10,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster import DeviceBlock
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -19,6 +20,9 @@ MINUTE_MS = 60_000
 DAY_MS = 86_400_000
 BEGIN_MS = 512 * 32 * DAY_MS
 """A time in 2014 at which partitions of all lengths begin."""
+
+_SCANNED_MEASUREMENTS = 50
+"""A scan gives a cell for each row and measurement. With all sparse tags at once, that would be 5,000 for each point."""
 
 Numbers = NDArray[np.int64]
 _RECIPE = json.dumps({f"parameter_{n}": {"value": n * 1.5, "unit": "mm", "state": "ok"} for n in range(380)}).encode()
@@ -94,8 +98,14 @@ class Shape:
         if count != len(is_seen) or not is_seen.all():
             raise AssertionError(f"{self.path} has {count:,} points, and {is_seen.sum():,} of its {len(is_seen):,}")
 
+    def _blocks(self, session: Session) -> Iterator[DeviceBlock]:
+        devices = [f"{self.path}.d{number}" for number in range(self.devices)]
+        names = [f"s{number}" for number in range(self.measurements)]
+        for first in range(0, len(names), _SCANNED_MEASUREMENTS):
+            yield from session.scan(devices, names[first : first + _SCANNED_MEASUREMENTS])
+
     def _checked_points(self, session: Session) -> Iterator[Numbers]:
-        for block in session.scan([f"{self.path}.d{number}" for number in range(self.devices)]):
+        for block in self._blocks(session):
             devices = np.repeat(block.positions, block.counts)
             all_rows = np.arange(len(block))
             for (name, _), column in block.columns.items():
