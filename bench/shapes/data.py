@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.types.helpers.sizes import MIB
@@ -22,7 +22,7 @@ BEGIN_MS = 512 * 32 * DAY_MS
 """A time in 2014 at which partitions of all lengths begin."""
 
 _SCANNED_MEASUREMENTS = 50
-"""A scan gives a cell for each row and measurement. With all sparse tags at once, that would be 5,000 for each point."""
+"""A scan gives a cell for each row and measurement. With all sparse tags at once, that is 5,000 for each point."""
 
 Numbers = NDArray[np.int64]
 _RECIPE = json.dumps({f"parameter_{n}": {"value": n * 1.5, "unit": "mm", "state": "ok"} for n in range(380)}).encode()
