@@ -3,6 +3,7 @@
 Each day adds the points of one day, and touches three spans: two by an advancing expiry, and one by a late row.
 """
 
+from collections import Counter
 from functools import cache
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
@@ -47,7 +48,10 @@ DAILY_LIMITS = {
     },
     "sent": {"others": 2, "replication": 45, "pipe": 6, "backup": 1 + SPAN_DAYS, "publish": 1.5 * TOUCHED_DAYS},
 }
-"""As multiples of one day's values or bytes. Other kinds, such as the checks of files, must have none."""
+"""As multiples of one day's values or bytes. Other kinds must have none, but for `CHECKED_VALUES`."""
+
+CHECKED_VALUES = DAY_VALUES // 50
+"""The last flush of a stopping node leaves no record of its proof. So the check decodes that small file once."""
 
 UNITS = {"decoded": DAY_VALUES, "written": DAY_BYTES, "sent": DAY_BYTES}
 
@@ -78,7 +82,8 @@ def weeks_after(history_days):
 
 
 def daily(weeks, measure):
-    return {kind: amount / DAYS / UNITS[measure] for kind, amount in getattr(weeks.work, measure).items()}
+    amounts = getattr(weeks.work, measure) - Counter(checks=CHECKED_VALUES)
+    return {kind: amount / DAYS / UNITS[measure] for kind, amount in amounts.items()}
 
 
 def beyond(amounts, limits):
@@ -98,16 +103,10 @@ def test_ordering_keeps_up_beside_backups_and_publish():
     assert weeks.unordered_days < SPAN_DAYS + 2
 
 
-KNOWN_GROWTH = {
-    ("decoded", "backup"): pytest.mark.xfail(reason="backups decode several times as much"),
-    ("decoded", "pipe"): pytest.mark.xfail(reason="a pipe decodes several times as much"),
-    ("decoded", "compaction"): pytest.mark.xfail(reason="one run has counted half as much again", strict=False),
-    ("written", "compaction"): pytest.mark.xfail(reason="one run has counted half as much again", strict=False),
-}
 COUNTS = [(measure, kind) for measure, limits in DAILY_LIMITS.items() for kind in limits]
 
 
-@pytest.mark.parametrize(("measure", "kind"), [pytest.param(*key, marks=KNOWN_GROWTH.get(key, ())) for key in COUNTS])
+@pytest.mark.parametrize(("measure", "kind"), COUNTS)
 def test_ten_times_the_history_adds_nothing_but_longer_lists(measure, kind):
     """The margin is for the moments at which jobs and expiries meet, which differ between any two runs."""
     young, old = weeks_after(HISTORY_DAYS), weeks_after(10 * HISTORY_DAYS)
