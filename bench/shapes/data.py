@@ -43,7 +43,7 @@ class Shape:
     arrow_type: pa.DataType
     is_sparse: bool = False
     """True if each measurement has timestamps of its own."""
-    point_cells: int = 1
+    point_cells: float = 1
     """About how many cells a point counts in a partition."""
 
     @property
@@ -148,7 +148,7 @@ def _messages(points: Numbers) -> NDArray[Any]:
 SHAPES = (
     Shape("fleet", 2_000, 10, MINUTE_MS, 1_440, 30, _decimals, pa.float64()),
     Shape("machine", 1, 20, MINUTE_MS, 365 * 1_440, 28_800, _decimals, pa.float64()),
-    Shape("sparse", 1, 5_000, 10 * MINUTE_MS, 144, 36, _decimals, pa.float64(), is_sparse=True),
+    Shape("sparse", 1, 5_000, 10 * MINUTE_MS, 144, 36, _decimals, pa.float64(), is_sparse=True, point_cells=0.3),
     Shape("json", 1, 1, MINUTE_MS, 4 * 1_440, 240, _states, pa.string(), point_cells=750),
     Shape("waveforms", 4, 1, MINUTE_MS, 1_800, 90, partial(_noise, 16_384), pa.binary(), point_cells=512),
     Shape("pictures", 4, 1, 60 * MINUTE_MS, 28, 1, partial(_noise, MIB), pa.binary(), point_cells=32_768),

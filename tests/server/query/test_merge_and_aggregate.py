@@ -65,6 +65,24 @@ def test_a_merge_has_a_row_for_each_time_of_any_series(series: list[dict[int, in
         assert each == seen
 
 
+@pytest.mark.parametrize("points", [1, 2, 3, 20])
+def test_many_series_with_times_of_their_own_are_merged_in_few_steps(points: int) -> None:
+    """Each step visits all series, so one step for each of them would take minutes with thousands of tags."""
+    series = [{100 * point + number: point for point in range(points)} for number in range(100)]
+    aligned = MergeByTime([FromMemory(each, 1_000) for each in series], ReaderMemory(Unguarded(), len(series)))
+    lengths = list(iter(lambda: len(run(aligned.next_rows())), 0))
+    assert 100 * points == sum(lengths)
+    assert len(lengths) <= 2
+
+
+def test_series_that_report_one_after_the_other_are_merged_in_few_steps() -> None:
+    series = [dict.fromkeys(range(20 * number, 20 * number + 20), number) for number in range(100)]
+    aligned = MergeByTime([FromMemory(each, 1_000) for each in series], ReaderMemory(Unguarded(), len(series)))
+    lengths = list(iter(lambda: len(run(aligned.next_rows())), 0))
+    assert 2_000 == sum(lengths)
+    assert len(lengths) <= 2
+
+
 @given(SERIES, st.integers(-60, 60), st.integers(0, 100), st.integers(1, 20), st.integers(0, 20), st.integers(1, 9))
 def test_window_aggregates_equal_those_of_a_loop_over_points(
     series: dict[int, int], start: int, length: int, unit: int, gap: int, batch: int

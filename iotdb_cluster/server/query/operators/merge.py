@@ -18,6 +18,12 @@ _LOW_DIVISOR = 4
 Each step visits all sources. If they ran out one after the other, thousands of steps would each give a row or two.
 """
 
+_LEAST_BATCH_ROWS = 512
+"""A shorter batch counts as one of this length, if memory allows that.
+
+It is usually the last of its source, but only the next read shows that.
+"""
+
 _READ_TOGETHER = 256
 """So many sources are read at the same time. Each needs a coroutine for that."""
 
@@ -41,12 +47,12 @@ class _Input:
     def times(self) -> Times:
         return self._rows.times[self._begin :]
 
-    @property
-    def is_low(self) -> bool:
+    def is_low(self, least_bytes: int) -> bool:
+        """True if it should be read now. A batch counts as at least so many bytes."""
         count = len(self._rows) - self._begin
-        if self.has_ended or _LOW_DIVISOR * count > self._most_rows:
+        if self.has_ended or _LOW_DIVISOR * count > max(self._most_rows, _LEAST_BATCH_ROWS):
             return False
-        return not count or _LOW_DIVISOR * self._rest().size_bytes <= self._most_bytes
+        return not count or _LOW_DIVISOR * self._rest().size_bytes <= max(self._most_bytes, least_bytes)
 
     async def read(self, memory: ReaderMemory) -> None:
         memory.guard.check()
@@ -113,7 +119,8 @@ class MergeByTime:
             each.source.close()
 
     async def _read(self) -> None:
-        low = [each for each in self._inputs if each.is_low]
+        share_bytes = self._memory.share_of(1)
+        low = [each for each in self._inputs if each.is_low(share_bytes)]
         for begin in range(0, len(low), _READ_TOGETHER):
             await gather([each.read(self._memory) for each in low[begin : begin + _READ_TOGETHER]])
 
