@@ -16,7 +16,8 @@ FIELDS = tuple((f"s{number}", DataType.DOUBLE) for number in range(10))
     ("devices", "step_s", "days", "group_rows", "tiles"),
     [
         pytest.param(500, 60, 32, 11_520, 27, id="slow"),
-        pytest.param(2_000, 60, 32, 3_292, 111, id="slow and large"),
+        pytest.param(2_000, 60, 32, 9_216, 111, id="slow and large"),
+        pytest.param(2_000, 60, 10, 32_768, 11, id="slow, large and short"),
         pytest.param(50, 60, 32, 32_768, 1, id="slow and small"),
         pytest.param(500, 1, 2, 32_768, 34, id="fast"),
         pytest.param(20_000, 3_600, 32, 32_768, 6, id="few rows"),
@@ -33,7 +34,7 @@ def test_only_many_slow_series_get_shorter_row_groups_and_smaller_tiles(devices,
 
 
 def test_ordering_cuts_the_month_of_each_device_and_late_points_keep_that(bench_over):
-    bench = bench_over(partition_cells=16, tile_cells=192, least_group_rows=2)
+    bench = bench_over(partition_cells=16, tile_cells=192, least_group_rows=2, tile_group_rows=32)
     for pump in PUMPS:
         bench.device(f"root.sg.{pump}", v=DataType.INT64)
     for day in range(0, 36, 4):

@@ -25,6 +25,9 @@ _PARTITIONS_PER_GROUP = 2
 _LEAST_GROUP_DAYS = 2
 """For that, no row group is cut shorter than this. A year of one series would have too many."""
 
+_SHORTENED_FACTOR_MAX = 4
+"""Nor is one cut below this fraction of `tile_group_rows`. Its fixed cost would outweigh the rows that it saves."""
+
 _SMALLER_TILES_FACTOR = 3
 """Tiles with shorter row groups are so many times smaller, because a reader of one series parses the footer of all."""
 
@@ -101,7 +104,7 @@ def _shortened(shape: TileShape, group_count: int, settings: StoreSettings) -> T
     """Shorten the row groups until the typical device of a tile has so many. Very few rows are not worth cutting."""
     cells = [load.cells for load in shape.loads]
     rows = fmean(cells, weights=cells) / max(1, len(shape.signature))
-    count = min(group_count, rows // settings.least_group_rows)
+    count = min(group_count, _SHORTENED_FACTOR_MAX * rows // settings.tile_group_rows)
     return shape if count < 2 else shape._replace(group_rows=min(shape.group_rows, ceil(rows / count)))
 
 
