@@ -19,7 +19,6 @@ from iotdb_cluster.errors import RequestError
 FLUSHED_SHARES = (0.625, 0.75, 0.875, 1)
 """The load is flushed after these parts. So even a short history fills the memory once, and is merged."""
 
-_WITHIN_HISTORY = "2014"
 _AFTER_HISTORY = "2025"
 
 
@@ -106,7 +105,9 @@ class Life:
             return row["ComputedUntil"] or ""
 
         def has_run_long_enough() -> bool:
-            return computed_until() >= (_AFTER_HISTORY if time.monotonic() < ends_at_s else _WITHIN_HISTORY)
+            if computed_until() >= _AFTER_HISTORY:
+                return True
+            return time.monotonic() >= ends_at_s and bool(list(session.query("SHOW DEVICES root.daily.** LIMIT 1")))
 
         session.execute("CREATE DATABASE root.daily")
         with self._measured("continuous query"):
