@@ -10,7 +10,7 @@ from math import inf
 
 from bench.shapes.small_node import anonymous_mb
 
-SAMPLE_S = 0.01
+SAMPLE_S = 0.025
 
 
 @contextmanager
