@@ -55,6 +55,9 @@ CHECKED_VALUES = DAY_VALUES // 50
 
 UNITS = {"decoded": DAY_VALUES, "written": DAY_BYTES, "sent": DAY_BYTES}
 
+SWEPT_DAYS = 4
+"""Each day, a pipe compares so many days of older points. It comes round in a short history, and finds them cached."""
+
 LISTED_BYTES = 600
 """Backups, `publish` and comparisons list all files or periods. A day may send so much for each file."""
 
@@ -112,8 +115,9 @@ def test_ten_times_the_history_adds_nothing_but_longer_lists(measure, kind):
     young, old = weeks_after(HISTORY_DAYS), weeks_after(10 * HISTORY_DAYS)
     more_files = (len(old.files) - len(young.files)) / REPLICAS
     lists = more_files * LISTED_BYTES / DAY_BYTES if measure == "sent" else 0
+    swept = SWEPT_DAYS if (measure, kind) == ("decoded", "pipe") else 0
     assert daily(old, measure).keys() == daily(young, measure).keys()
-    assert daily(old, measure)[kind] <= 1.25 * daily(young, measure)[kind] + lists
+    assert daily(old, measure)[kind] <= 1.25 * daily(young, measure)[kind] + lists + swept
 
 
 def test_after_a_deleted_series_a_backup_copies_at_most_the_files_that_hold_it():
