@@ -4,7 +4,9 @@ import random
 
 import pytest
 
+from iotdb_cluster.errors import FileDamaged
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import tablet
 
@@ -63,3 +65,27 @@ def test_a_late_file_that_overlaps_all_others_does_not_have_them_loaded_together
 
     assert 200 == len(held)
     assert max(held) < 30_000
+
+
+def test_points_that_are_given_back_come_again(bench):
+    bench.device(DEVICE, t=DataType.TEXT)
+    write(bench, dict.fromkeys(range(10), b"on"))
+    reader = bench.store.reads.open_series(SERIES)
+    assert 10 == len(reader.next_piece())
+
+    reader.release(resume=7)
+
+    assert [7, 8, 9] == reader.next_piece().times.tolist()
+
+
+def test_a_row_group_of_long_strings_that_lacks_a_batch_is_damaged(bench, monkeypatch):
+    """pyarrow skips a page with a damaged header. The later strings would then get the times of earlier rows."""
+    bench.device(DEVICE, t=DataType.TEXT)
+    write(bench, {time: b"%d" % time for time in range(10)})
+    bench.flush()
+    batches = OpenedFile.batches
+    monkeypatch.setattr(FileIndex, "text_bytes", lambda index, row_group: 1 << 40)
+    monkeypatch.setattr(OpenedFile, "batches", lambda *arguments: list(batches(*arguments))[1:])
+
+    with pytest.raises(FileDamaged):
+        bench.store.reads.open_series(SERIES).next_batch(3)

@@ -17,3 +17,16 @@ def test_merges_and_splits_take_turns():
             bench.flush()
         assert bench.compact()
     assert not bench.store.files.needs_split
+
+
+def test_a_postponed_file_waits_for_its_merge_but_not_for_its_split():
+    bench = pumps(compact_at_tiers=2)
+    for _ in range(2):
+        write_rows(bench, "pump0", [2 * END])
+        bench.flush()
+    postponed = frozenset(file.directory_path for file in bench.store.files.data_files())
+    assert bench.store.jobs.begin_compaction(postponed=postponed) is None
+
+    bench.store.files.use_splits({"root.sg": tuple(int(each == bucket_of("root.sg.pump0")) for each in range(BUCKETS))})
+
+    assert bench.store.jobs.begin_compaction(postponed=postponed) is not None
