@@ -136,7 +136,7 @@ class _Case(NamedTuple):
 
 _CASES = (
     _Case("in turn, 6 small panels", _Viewer.small_panels, rounds=3 * ROUNDS),
-    _Case("in turn, 14 charts of 6 hours", partial(_Viewer.charts, screen=HOURS)),
+    _Case("in turn, 14 charts of 6 hours", partial(_Viewer.charts, screen=HOURS), rounds=5 * ROUNDS),
     _Case("in turn, 14 charts of a day", partial(_Viewer.charts, screen=DAY)),
     _Case("in turn, 14 charts of a week", partial(_Viewer.charts, screen=WEEK)),
     _Case("in turn, 14 charts with new windows", _Viewer.new_statements, suits_questdb=False),
