@@ -47,8 +47,10 @@ _BATCH_MS = 16 * DAY_MS
 
 def one_series(run: Run) -> None:
     """The console's, the recipes' and a dashboard's questions about a year of plant A. `--only` chooses others."""
-    days = run.scaled(YEAR_DAYS)
     for plant in (A, B, C, D, E):
+        # A built history consists of whole periods, and those of plant E last several days.
+        period_days = max(1, plant.period_ms // DAY_MS)
+        days = period_days * run.scaled(YEAR_DAYS // period_days)
         names = [name for name in QUESTIONS if (run.only or "plant A") in _case(plant, name)]
         if not names:
             continue
