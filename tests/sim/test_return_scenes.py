@@ -81,13 +81,18 @@ def test_the_receiver_loses_its_power_at_ever_later_writes(group_count):
     scene.miss_prices(DEVICES)
     scene.come_back(spare_days=4)
     was_incomplete = False
-    for steps in range(5, 120, 3):
+    for steps in range(5, 200, 3):
         scene.absent.crash_at_step(steps)
-        scene.run_ms(3_000)
+        # After each failed copy, a leader pauses longer. A cut after a fixed time would fall into that pause.
+        scene.until(lambda: not scene.absent.is_alive or scene.has_caught_up())
+        if scene.absent.is_alive:
+            break
         scene.absent.crash(power_loss=True)
         scene.absent.start()
         was_incomplete |= any(member.store.awaited for member in scene.absent.node.groups)
     assert was_incomplete
+    scene.crash(scene.absent)
+    scene.absent.start()
     scene.compare_all_replicas()
 
 

@@ -59,6 +59,13 @@ class ReturnScene(HistoryScene):
     def store(self):
         return self.member(self.absent, self.group).store
 
+    def has_caught_up(self):
+        """True if the files of each group of `absent` cover as many entries as those of `source`."""
+        return all(
+            member.store.covered >= self.member(self.source, member.group).store.covered
+            for member in self.replicas_at(self.absent)
+        )
+
     def until_a_step_is_installed(self):
         """True if the replica is incomplete afterwards."""
         before = set(self.store.files.data_files())
