@@ -61,9 +61,10 @@ def build_summary(
     }
     reader = DatabaseReader(DatabaseView(database, tuple(series.devices), files, (), ()), access)
     counts_rows = _fill(reader, tables, span, grid, check)
-    hours = None if shortened is None else _by_series([table.hours() for table in tables.values()])
-    if hours is not None and int(hours.counts.sum()) < settings.summary_hour_points * len(hours.counts):
-        hours = None
+    points = sum([table.points for table in tables.values()])
+    filled_hours = sum([table.filled_hours for table in tables.values()])
+    has_hours = shortened is not None and points >= settings.summary_hour_points * filled_hours
+    hours = _by_series([table.hours() for table in tables.values()]) if has_hours else None
     totals = _by_series([table.totals() for table in tables.values()])
     sources = list(map(SourceFile.of, files.between(*span)))
     return SummaryContent(*span, sources, series, totals, hour, hours, counts_rows)
@@ -168,6 +169,15 @@ class _ColumnTable:
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
         self._hours.add(self._devices.searchsorted(devices), windows, found)
+
+    @property
+    def points(self) -> int:
+        return int(self._hours.count.sum())
+
+    @property
+    def filled_hours(self) -> int:
+        """The hours with a point, summed over all series."""
+        return int(np.count_nonzero(self._hours.count))
 
     def hours(self) -> RunStatistics:
         found = self._runs_of(self._hours)
