@@ -68,8 +68,9 @@ class Life:
         with self._measured("the load with its jobs"):
             for first, end in pairwise(borders):
                 for _ in self._shape.write(cluster.session, range(first, end)):
-                    cluster.wait_for_running_job()
+                    cluster.wait_for_jobs()
                 cluster.session.execute("FLUSH")
+                cluster.wait_for_jobs()
             cluster.wait_until_idle()
 
     def _query(self) -> None:

@@ -25,6 +25,8 @@ LONGEST_S = 1_800
 _QUIET_S = 2.5
 """Longer than the wait before a fold, and than the rounds before an ordering."""
 _QUIET_SHARE = 0.08
+_JOB_GAP_S = 0.04
+"""A job usually begins within this time after the write or the job that has made it due."""
 
 
 class SmallCluster(Cluster):
@@ -104,10 +106,15 @@ class SmallCluster(Cluster):
 
     # -- background work
 
-    def wait_for_running_job(self) -> None:
-        """Without this, the memory of new writes would count as that of the job."""
-        with self._jobs.open() as file:
-            fcntl.flock(file, fcntl.LOCK_SH)
+    def wait_for_jobs(self) -> None:
+        """Wait until no job runs, and none follows at once. The memory of new writes would count as that of a job."""
+        while True:
+            recorded_bytes = self._jobs.stat().st_size
+            time.sleep(_JOB_GAP_S)
+            with self._jobs.open() as file:
+                fcntl.flock(file, fcntl.LOCK_SH)
+            if self._jobs.stat().st_size == recorded_bytes:
+                return
 
     def recorded_jobs(self) -> list[dict[str, Any]]:
         return [json.loads(line) for line in self._jobs.read_text().splitlines()]
