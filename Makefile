@@ -20,7 +20,8 @@
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make stories [FIRST=n] [MINUTES=n] [SEED=n]   random stories in which no background work may change an answer; SEED shrinks one
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
-#   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite the figures in docs/
+#   make bench, bench-peers          rewrite the figures in docs/performance.md
+#   make bench-queries, bench-history, bench-moves   print the figures of further workloads
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root
@@ -291,32 +292,31 @@ test-searches: $(VENV)/.has-test
 test-shuffled: $(VENV)/.has-test
 	$(PYTEST) -m "not process and not long" --hypothesis-profile=search $(SEEDED) $(PARALLEL)
 
-BENCH := $(BIN)/python -m bench --page --runs 3
+BENCH := $(BIN)/python -m bench --runs 3
 
+# These two rewrite the tables of docs/performance.md. Those beside Apache IoTDB need a running one, so the page has their commands.
 bench: $(VENV)/.has-test
-	$(BENCH) failover overload
+	$(BENCH) --page failover disk dense moves fifth_year
+	$(BENCH) --page history --beside duckdb
+	$(BENCH) --page shapes --runs 1
+
+bench-peers: $(VENV)/.has-peers
+	$(BENCH) --page lines --nodes 1 --beside influxdb --beside questdb --seconds 2
+	$(BENCH) --page senders --nodes 1 --beside influxdb --seconds 3
+	$(BENCH) --page everyday --beside questdb
+	$(BENCH) --page rows --beside etcd --seconds 1.5
 
 bench-queries: $(VENV)/.has-test
-	$(BENCH) small joins standard polled halls churn ttl
+	$(BENCH) small joins standard polled halls churn ttl overload
 	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
-	$(BENCH) disk dense series databases late
-	$(BENCH) history --beside duckdb
-	$(BENCH) fifth_year one_tag
+	$(BENCH) series databases late one_series one_tag
 
 bench-moves: $(VENV)/.has-test
-	$(BENCH) moves spread --nodes 3
+	$(BENCH) spread --nodes 3
 	$(BENCH) scaling --nodes 3 --nodes 6
 	$(BENCH) pipe --scale 0.5 --seconds 1
-
-bench-peers: $(VENV)/.has-peers
-	$(BENCH) lines --nodes 1 --beside influxdb --beside questdb --seconds 2
-	$(BENCH) senders --nodes 1 --beside influxdb --seconds 3
-	$(BENCH) everyday --beside questdb
-	$(BENCH) rows --beside etcd --seconds 1.5
-	$(BENCH) one_series --beside clickhouse
-	$(BENCH) mqtt
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

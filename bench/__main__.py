@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 
 from bench.about import about, stolen_percent
-from bench.page import as_table, record
+from bench.page import as_table, record, tables
 from bench.run import Result, Run, combined
 from bench.systems import BESIDE, system_of
 from bench.systems.cluster import Cluster
@@ -28,6 +28,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     if options.runs < 1:
         parser.error(f"--runs {options.runs}: give 1 or more")
     for name in options.workloads:
+        if options.page and name not in tables():
+            parser.error(f"--page: docs/performance.md has no table of {name}; add one, or leave the option out")
         for other in options.beside:
             kind, colon, argument = other.partition(":")
             if kind not in WORKLOADS[name].beside:

@@ -1,29 +1,28 @@
-"""Writes the figures in `bench/results/` into the marked tables of three pages.
+"""Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`.
 
-`docs/performance.md` is for users, and `docs/internals/figures.md` adds to it.
-`docs/internals/benchmarks.md` has the guards against regressions.
-A page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
-No table gets a column for an earlier release. The summary repeats cells of these tables.
+The page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
+No table gets a column for an earlier release.
 """
 
 import json
 import re
-from collections.abc import Mapping
 from decimal import Decimal
 from pathlib import Path
 
 from bench.run import Result
-from bench.summary import HEADLINES, Headline
 
 RESULTS = Path(__file__).parent / "results"
-DOCS = Path(__file__).parents[1] / "docs"
-PAGES = (DOCS / "performance.md", DOCS / "internals" / "figures.md", DOCS / "internals" / "benchmarks.md")
+PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
 MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)(?=<!-- end -->)", re.DOTALL)
-SUMMARY = re.compile(r"(?P<mark><!-- summary -->\n).*?(?=<!-- end -->)", re.DOTALL)
 EARLIER_RELEASE = re.compile(r"\d+ nodes? of .+")
 """The name of an `EarlierRelease`, such as "1 node of 0.4.0"."""
 RANGE_FROM = 1.2
 """A cell shows the range of its runs if the greatest figure is more than so many times the least."""
+
+
+def tables() -> dict[str, str]:
+    """The tables of the page by their workloads."""
+    return {match["workload"]: match["table"] for match in MARKED.finditer(PAGE.read_text(encoding="utf-8"))}
 
 
 def record(workload: str, result: Result, *, is_partial: bool) -> None:
@@ -31,17 +30,10 @@ def record(workload: str, result: Result, *, is_partial: bool) -> None:
     file = RESULTS / f"{workload}.json"
     if is_partial and file.exists():
         result = _with_other_rows(result, json.loads(file.read_text(encoding="utf-8")))
-    # A result that does not fill its table and its rows of the summary must not replace one that does.
-    for page in PAGES:
-        for match in MARKED.finditer(page.read_text(encoding="utf-8")):
-            if match["workload"] == workload:
-                _shown_in(match["table"], result)
-    for headline in HEADLINES:
-        if headline.workload == workload:
-            _summary_row(headline, result)
+    # A result that does not fill its table must not replace one that does.
+    _shown_in(tables()[workload], result)
     file.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
-    for page in PAGES:
-        page.write_text(as_page(page), encoding="utf-8")
+    PAGE.write_text(as_page(), encoding="utf-8")
 
 
 def _with_other_rows(partial: Result, recorded: Result) -> Result:
@@ -54,41 +46,14 @@ def _with_other_rows(partial: Result, recorded: Result) -> Result:
     }
 
 
-def as_page(page: Path) -> str:
-    """The text of a page with the recorded figures."""
-    shown: dict[str, Result] = {}
+def as_page() -> str:
+    """The text of the page with the recorded figures."""
 
     def filled(match: re.Match[str]) -> str:
-        workload = match["workload"]
-        result = json.loads((RESULTS / f"{workload}.json").read_text(encoding="utf-8"))
-        shown[workload] = _shown_in(match["table"], result)
-        return match["mark"] + as_table(shown[workload])
+        result = json.loads((RESULTS / f"{match['workload']}.json").read_text(encoding="utf-8"))
+        return match["mark"] + as_table(_shown_in(match["table"], result))
 
-    text = MARKED.sub(filled, page.read_text(encoding="utf-8"))
-    return SUMMARY.sub(lambda match: match["mark"] + _summary(shown), text)
-
-
-def _summary(shown: Mapping[str, Result]) -> str:
-    """The opening table, from what the page shows of each workload."""
-    rows = [_summary_row(headline, shown.get(headline.workload)) for headline in HEADLINES]
-    return "\n".join(["| what | figure | conditions |", "|---|---|---|", *rows]) + "\n\n"
-
-
-def _summary_row(headline: Headline, result: Result | None) -> str:
-    """A line of the opening table. Exits if the result lacks its figure."""
-    if result is None or headline.system not in result["figures"].get(headline.case, {}):
-        raise SystemExit(
-            f"the table of {headline.workload} has no figure for {headline.case!r} on {headline.system}, "
-            "which the summary repeats: add it to that table, or edit bench/summary.py"
-        )
-    value = result["figures"][headline.case][headline.system]
-    figure = _cell(result, headline.case, headline.system)
-    if value is not None:
-        figure += f" {headline.unit}"
-    conditions = f"{headline.system}, {headline.conditions}"
-    if result["scale"] != 1:
-        conditions += f"; measured with `--scale {result['scale']}`"
-    return f"| {headline.link} | {figure} | {conditions} |"
+    return MARKED.sub(filled, PAGE.read_text(encoding="utf-8"))
 
 
 def _shown_in(table: str, result: Result) -> Result:

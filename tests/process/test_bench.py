@@ -11,9 +11,9 @@ import pyarrow as pa
 import pytest
 
 from bench import page
+from bench.__main__ import main
 from bench.answers import check, check_rows
 from bench.run import combined
-from bench.summary import Headline
 from bench.systems.cluster import Cluster
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from tests.ports import unused_ports
@@ -42,7 +42,7 @@ ABOUT = {"version": "9.0", "measured_at": "2030-01-02T03:04", "cores": 2}
 def small_page(tmp_path, monkeypatch):
     monkeypatch.setattr(page, "RESULTS", tmp_path)
     file = tmp_path / "page.md"
-    monkeypatch.setattr(page, "PAGES", [file])
+    monkeypatch.setattr(page, "PAGE", file)
     file.write_text("<!-- bench some -->\n| old | ours |\n|---|--:|\n| shown | 1 |\n\n<!-- end -->\n")
     return file
 
@@ -121,64 +121,10 @@ def test_a_partial_run_replaces_the_ranges_of_its_own_rows_only(small_page):
     assert "| shown | 50 |" in small_page.read_text()
 
 
-def test_a_table_on_the_second_page_is_checked_and_filled(small_page, monkeypatch):
-    first = small_page.with_name("first.md")
-    first.write_text("No table.\n")
-    monkeypatch.setattr(page, "PAGES", [first, small_page])
-    with pytest.raises(SystemExit, match="has no figure for 'shown'"):
-        page.record("some", runs_of([50], "other"), is_partial=False)
-    assert not (page.RESULTS / "some.json").exists()
-    page.record("some", runs_of([50]), is_partial=False)
-    assert "| shown | 50 |" in small_page.read_text()
-    assert "No table.\n" == first.read_text()
-
-
-HEADLINE = Headline("[Writes](#writes)", "some", "shown", "ours", "rows/s", "one client")
-
-
-@pytest.fixture
-def summarized_page(small_page, monkeypatch):
-    monkeypatch.setattr(page, "HEADLINES", [HEADLINE])
-    small_page.write_text("<!-- summary -->\nstale\n<!-- end -->\n" + small_page.read_text())
-    return small_page
-
-
-@pytest.mark.parametrize(
-    ("value", "scale", "expected"),
-    [
-        (1_230, 1, "1,200 rows/s | ours, one client"),
-        (1_230, 0.1, "1,200 rows/s | ours, one client; measured with `--scale 0.1`"),
-        (None, 1, "refused | ours, one client"),
-    ],
-)
-def test_a_recorded_run_updates_the_summary(summarized_page, value, scale, expected):
-    page.record("some", {"about": ABOUT, "scale": scale, "figures": {"shown": {"ours": value}}}, is_partial=False)
-    assert [f"| [Writes](#writes) | {expected} |", "", "<!-- end -->"] == summarized_page.read_text().splitlines()[3:6]
-
-
-@pytest.mark.parametrize("change", [{"case": "hidden"}, {"system": "theirs"}, {"workload": "other"}])
-def test_the_summary_repeats_only_figures_that_the_page_shows(summarized_page, monkeypatch, change):
-    figures = {"hidden": {"ours": 2}, "shown": {"ours": 3, "theirs": 4}}
-    page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
-    monkeypatch.setattr(page, "HEADLINES", [HEADLINE._replace(**change)])
-    with pytest.raises(SystemExit, match="which the summary repeats"):
-        page.as_page(summarized_page)
-
-
-def test_an_empty_summary_is_filled_and_the_rest_of_the_page_stays(summarized_page):
-    page.record("some", {"about": ABOUT, "scale": 1, "figures": {"shown": {"ours": 3}}}, is_partial=False)
-    expected = summarized_page.read_text()
-    summarized_page.write_text("<!-- summary -->\n" + expected[expected.index("<!-- end -->") :])
-    assert expected == page.as_page(summarized_page)
-
-
-def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
-    before = summarized_page.read_text()
-    figures = {"hidden": {"ours": 2}, "shown": {"theirs": 4}}
-    with pytest.raises(SystemExit, match="has no figure for 'shown' on ours"):
-        page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
-    assert before == summarized_page.read_text()
-    assert [summarized_page] == list(page.RESULTS.iterdir())
+def test_a_workload_without_a_table_is_refused_before_it_runs(small_page, capsys):
+    with pytest.raises(SystemExit):
+        main(["top", "--page"])
+    assert "has no table of top" in capsys.readouterr().err
 
 
 @pytest.mark.process
@@ -199,6 +145,7 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "newest",
         "wide",
         "disk --only MQTT",
+        "screens --only small",
         "kinds",
         "commands",
         "overload",

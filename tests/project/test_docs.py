@@ -7,7 +7,7 @@ from dataclasses import fields
 
 import pytest
 
-from bench.page import PAGES as PAGES_WITH_FIGURES
+from bench.page import PAGE as PERFORMANCE_PAGE
 from bench.page import as_page
 from iotdb_cluster.apps.gateway.series_metrics import _SeriesCollector
 from iotdb_cluster.settings import Settings
@@ -85,9 +85,8 @@ def test_the_reference_has_every_flag_that_help_shows(name):
     assert listed == shown - {"-h", "--help"}
 
 
-@pytest.mark.parametrize("page", PAGES_WITH_FIGURES, ids=lambda page: page.name)
-def test_a_page_shows_the_recorded_figures(page):
-    assert as_page(page) == page.read_text()
+def test_the_performance_page_shows_the_recorded_figures():
+    assert as_page() == PERFORMANCE_PAGE.read_text()
 
 
 @each_page
