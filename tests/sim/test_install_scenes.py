@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.cluster.controllers.moves import planner
 from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from tests.sim.cluster.install_scene import MOVE_TIMEOUT_S, InstallScene
@@ -19,12 +20,14 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_a_leader_that_restarts_with_an_uncommitted_install_serves_its_files(
-    replicas: int, cluster_format: int
+    replicas: int, cluster_format: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It may have pulled other files since, or deleted them.
 
     Then no follower could ever accept the entry. See docs/internals/moves.md, "Installs".
     """
+    # The restart may outlast the usual limit of a fence. A second move would then hide what becomes of this install.
+    monkeypatch.setattr(planner, "LEAST_FENCE_MS", 1_000 * MOVE_TIMEOUT_S)
     scene = InstallScene(replica_num=replicas)
     for node in scene.nodes:
         node.old_starts, node.old_format = 2, cluster_format
