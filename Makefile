@@ -305,13 +305,15 @@ bench-peers: $(VENV)/.has-peers
 	$(BENCH) --page senders --nodes 1 --beside influxdb --seconds 3
 	$(BENCH) --page everyday --beside questdb
 	$(BENCH) --page rows --beside etcd --seconds 1.5
+	$(BENCH) one_series --beside clickhouse
+	$(BENCH) mqtt
 
 bench-queries: $(VENV)/.has-test
 	$(BENCH) small joins standard polled halls churn ttl overload
 	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
-	$(BENCH) series databases late one_series one_tag
+	$(BENCH) series databases late one_tag
 
 bench-moves: $(VENV)/.has-test
 	$(BENCH) spread --nodes 3
