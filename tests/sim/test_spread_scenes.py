@@ -18,6 +18,7 @@ from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.slots import placement
 from iotdb_cluster.storage.slots.hashing import slot_of
 from iotdb_cluster.storage.slots.moves import Decision, MoveStep
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.formats import FORMAT_2
@@ -171,7 +172,10 @@ def test_a_node_that_has_missed_a_move_writes_and_deletes_nothing_in_the_wrong_g
 
 @pytest.mark.long
 def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_moves():
-    scene = SpreadScene(devices=100).boot()
+    """Placement weighs bytes. In the simulator's tiny partitions, those would count footers rather than points."""
+    scene = SpreadScene(devices=100)
+    scene.hardware.store_settings = StoreSettings()
+    scene.boot()
     scene.sql(f"CREATE DATABASE {scene.database} WITH DATA_REGION_GROUP_NUM={BUCKETS}")
     devices, node = tuple(sorted(scene.space.devices)), scene.nodes[0]
     ends, count = np.arange(1, len(devices) + 1, dtype=np.int32) * 2_000, len(devices) * 2_000
@@ -214,11 +218,8 @@ def test_growing_to_six_nodes_and_removing_one_keeps_the_groups_even_with_few_mo
         assert len(targets) <= 1.3 * len(devices) / nodes
         # An old group that has given a little too much may get an empty bucket for it.
         assert sum(target != new for _, target in found) <= 1
-    before = scene.bucket_owners()
-    gone, _ = moved_by(lambda: scene.remove(scene.nodes[1]))
-    after = scene.bucket_owners()
-    # A group whose files are larger for the same points may give empty buckets away, but no device.
-    assert {gone} == {before[bucket] for bucket in map(bucket_of, devices) if before[bucket] != after[bucket]}
+    gone, found = moved_by(lambda: scene.remove(scene.nodes[1]))
+    assert {gone} == {source for source, _ in found}
     assert count == sum(len(scene.sql(f"SELECT bulk FROM {device}")) for device in devices)
 
 
