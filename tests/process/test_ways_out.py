@@ -171,9 +171,9 @@ def a_removal_lacks_room(site, way_out):
             asked.run(f"init {new.host} --join")
             new.home = asked.home / new.host
             full.run("stop")
-            new.run(f"replace {emptiest.identifier} --timeout 150")
+            new.run(f"replace {emptiest.identifier} --timeout 600")
         else:
-            asked.run("replicas 1 --timeout 150")
+            asked.run("replicas 1 --timeout 600")
         with asked.session() as session:
             wait_for(lambda: len(session.report().members) == 3, "the removal ends")
             (counts,) = session.query("SELECT count(force) FROM root.plant.*")

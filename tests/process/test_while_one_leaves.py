@@ -47,7 +47,8 @@ def test_a_write_to_a_leaving_node_is_forwarded_or_answered_704_when_that_is_imp
 
 
 def test_who_wants_to_come_in_while_another_leaves_is_told_to_ask_again_and_gets_in(cluster_of, run_command):
-    cluster = cluster_of(4, slot_move_mb_per_second=1, connection_time_out_ms=3_000)
+    # The short timeout makes the join give up its wait. Writes would inherit it, and the flush needs seconds.
+    cluster = cluster_of(4, slot_move_mb_per_second=1, connection_time_out_ms=3_000, write_deadline_ms=30_000)
     leaving, *others = cluster.nodes
     gone = report_of(leaving).node.identifier
     moving = next(name for name, source, _ in moving_groups(cluster, without=gone) if source == gone)
