@@ -20,8 +20,8 @@
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make stories [FIRST=n] [MINUTES=n] [SEED=n]   random stories in which no background work may change an answer; SEED shrinks one
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
-#   make bench, bench-peers          rewrite the figures in docs/performance.md
-#   make bench-queries, bench-history, bench-moves   print the figures of further workloads
+#   make bench [IOTDB=port]          rewrites the figures in docs/performance.md; needs InfluxDB, Java and Maven
+#   make bench-peers, bench-queries, bench-history, bench-moves   print the figures of further workloads
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root
@@ -122,8 +122,8 @@ $(BIN)/pip: | $(BIN)/python
 	$(call CHECK_PYTHON,$(BIN)/python)
 	@test -e $@ || $(BIN)/python -m ensurepip --default-pip
 
-$(VENV)/.has-demo: pyproject.toml constraints.txt | $(BIN)/pip
-	$(call INSTALL,demo)
+$(VENV)/.has-demo $(VENV)/.has-bench: $(VENV)/.has-%: pyproject.toml constraints.txt | $(BIN)/pip
+	$(call INSTALL,$*)
 	@touch $@
 
 $(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/pip
@@ -294,17 +294,29 @@ test-shuffled: $(VENV)/.has-test
 
 BENCH := $(BIN)/python -m bench --runs 3
 
-# These two rewrite the tables of docs/performance.md. Those beside Apache IoTDB need a running one, so the page has their commands.
-bench: $(VENV)/.has-test
-	$(BENCH) --page failover disk dense moves fifth_year
-	$(BENCH) --page history --beside duckdb
-	$(BENCH) --page shapes --runs 1
+# The tests' environment has pandas, with which Arrow takes other paths than in the package. So the page has its own.
+PAGE_VENV := $(VENV)/bench
+PAGE_BENCH := $(PAGE_VENV)/bin/python -m bench --page
+
+# An Apache IoTDB must already run on the port IOTDB. Its first run only warms it up.
+bench:
+	$(MAKE) VENV=$(PAGE_VENV) $(PAGE_VENV)/.has-bench
+ifdef IOTDB
+	$(PAGE_VENV)/bin/python -m bench records --nodes 1 --beside iotdb:$(IOTDB) --seconds 2
+	$(PAGE_BENCH) records --runs 3 --beside iotdb:$(IOTDB) --seconds 2
+endif
+	$(PAGE_BENCH) senders --runs 3 --nodes 1 --beside influxdb --seconds 3
+	$(PAGE_BENCH) screens --runs 3 --beside questdb
+	$(PAGE_BENCH) fifth_year failover --runs 3
+	$(PAGE_BENCH) disk shapes
+ifndef IOTDB
+	@echo "The table beside Apache IoTDB is unchanged. To measure it, start IoTDB, and add IOTDB=PORT to this command."
+endif
 
 bench-peers: $(VENV)/.has-peers
-	$(BENCH) --page lines --nodes 1 --beside influxdb --beside questdb --seconds 2
-	$(BENCH) --page senders --nodes 1 --beside influxdb --seconds 3
-	$(BENCH) --page everyday --beside questdb
-	$(BENCH) --page rows --beside etcd --seconds 1.5
+	$(BENCH) lines --nodes 1 --beside influxdb --beside questdb --seconds 2
+	$(BENCH) everyday --beside questdb
+	$(BENCH) rows --beside etcd --seconds 1.5
 	$(BENCH) one_series --beside clickhouse
 	$(BENCH) mqtt
 
@@ -313,9 +325,11 @@ bench-queries: $(VENV)/.has-test
 	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
-	$(BENCH) series databases late one_tag
+	$(BENCH) dense series databases late one_tag
+	$(BENCH) history --beside duckdb
 
 bench-moves: $(VENV)/.has-test
+	$(BENCH) moves
 	$(BENCH) spread --nodes 3
 	$(BENCH) scaling --nodes 3 --nodes 6
 	$(BENCH) pipe --scale 0.5 --seconds 1

@@ -35,11 +35,12 @@ ONE_POINT = RequestSize(1, 1)
 
 
 def records(run: Run) -> None:
-    """Rows of 1,000 devices that change with each request."""
+    """Rows of 1,000 devices that change with each request, and tablets of one device."""
     for clients in (1, 4):
         _rates(run, "`insertRecords`", {Protocol.CURRENT: writers.records}, clients)
     _rates(run, "`insertRecords`, 20 kinds of device", {Protocol.CURRENT: partial(writers.records, kinds=20)})
     _rates(run, "`Session.insert_table`", {Protocol.V2020: writers.tables})
+    _rates(run, "`insertTablet`", {Protocol.CURRENT: partial(writers.tablets, is_current=True)})
 
 
 def lines(run: Run) -> None:
@@ -62,10 +63,9 @@ def _meta_entries(cluster: Cluster) -> int:
 
 
 def repeated(run: Run) -> None:
-    """Tablets, and rows of devices that repeat in the same order."""
+    """Rows of devices that repeat in the same order, and the tablets of the 2020 clients."""
     _rates(run, "`insertRecords`", {Protocol.CURRENT: partial(writers.records, changing=False)})
     _rates(run, "`insertRowInBatch`", {Protocol.V2020: writers.text_rows})
-    _rates(run, "`insertTablet`", {Protocol.CURRENT: partial(writers.tablets, is_current=True)})
     _rates(run, "`insertBatch`", {Protocol.V2020: partial(writers.tablets, is_current=False)})
 
 

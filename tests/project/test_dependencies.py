@@ -17,7 +17,7 @@ from tests.apps.gateway.rig import ROOT
 from tests.project.installing import PROJECT, build_wheel, install, local_node
 
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
-EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers"})
+EXTRAS = sorted(PACKAGE["optional-dependencies"].keys() - {"test", "interop", "analysts", "peers", "bench"})
 """Those for users."""
 REQUIREMENTS = [
     Requirement(text)
