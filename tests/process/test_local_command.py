@@ -53,7 +53,7 @@ def ended(process):
     return out, process.returncode
 
 
-@pytest.mark.parametrize("stop_signal", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("stop_signal", [pytest.param(signal.SIGTERM, marks=pytest.mark.long), signal.SIGINT])
 def test_it_prints_one_line_and_runs_until_told(local, stop_signal):
     process, nodes = local("--nodes", "3")
     assert 3 == len(nodes) == len({node["identifier"] for node in nodes})

@@ -150,7 +150,7 @@ def test_a_second_empty_node_waits_until_a_person_has_confirmed_the_first_replac
     assert [olds[1].identifier] == unconfirmed(scene)
 
 
-@pytest.mark.parametrize("how", ["replace", "setting"])
+@pytest.mark.parametrize("how", ["replace", pytest.param("setting", marks=pytest.mark.long)])
 def test_neither_replace_nor_a_platform_that_replaces_disks_on_purpose_waits(how):
     scene = AutoScene().filled()
     olds = [me(node) for node in scene.nodes]

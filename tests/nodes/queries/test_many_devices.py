@@ -307,7 +307,7 @@ def check_random_scans(session, paths, cells, random):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("page_cells", [40, 1 << 20])
+@pytest.mark.parametrize("page_cells", [40, pytest.param(1 << 20, marks=pytest.mark.long)])
 def test_scans_with_clauses_agree_with_the_rows_at_each_node(trio, fleet, page_cells, monkeypatch):
     monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)
     paths = ["root.nowhere.d", *sorted({device for device, _ in fleet})]
