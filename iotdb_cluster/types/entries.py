@@ -13,6 +13,7 @@ from iotdb_cluster.types.formats import (
     FORMAT_8,
     FORMAT_9,
     FORMAT_10,
+    FORMAT_11,
 )
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
@@ -77,6 +78,7 @@ class EntryKind(IntEnum):
     PLAN_8 = 72
     PLAN_9 = 73
     PLAN_10 = 74
+    PLAN_11 = 75
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -89,6 +91,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_8: FORMAT_8,
     EntryKind.PLAN_9: FORMAT_9,
     EntryKind.PLAN_10: FORMAT_10,
+    EntryKind.PLAN_11: FORMAT_11,
 }
 """The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
 

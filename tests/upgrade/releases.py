@@ -28,7 +28,7 @@ COMMITS = {
     7: "fe75ddab",
     8: "bdb013a9",
     9: "08377f7f",
-    10: "f03ab26c",
+    10: "628aa2e3",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 

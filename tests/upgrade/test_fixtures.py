@@ -36,7 +36,7 @@ LANDING_SCENARIOS = "one-files-killed", "one-log-killed"
 LANDING_CLUSTERS = (
     (1, "three-log-killed"),
     (NEWEST_FORMAT - 1, "three-log-killed"),
-    (NEWEST_FORMAT, "four-moving-killed"),
+    (max(COMMITS), "four-moving-killed"),
     (10, "one-ordered-killed"),
 )
 """So are these clusters: the oldest one, that of the last upgrade, one in the middle of a move, and one with tiles."""
