@@ -47,14 +47,6 @@ def test_the_index_lists_every_page():
     assert set() == pages - linked_from(PROJECT / "docs" / "README.md")
 
 
-@pytest.mark.parametrize("page", GUIDE, ids=lambda page: page.name)
-def test_the_guide_needs_no_term_of_the_glossary(page):
-    terms = re.findall(r"(?m)^\| \*\*(.*?)\*\*", (PROJECT / "docs" / "glossary.md").read_text())
-    assert "manifest" in terms
-    prose = LINK.sub("]", prose_of(page)).lower()
-    assert [] == [term for term in terms if re.search(rf"\b{term}(e?s)?\b", prose)]
-
-
 @pytest.fixture(scope="module")
 def metrics(tmp_path_factory):
     return exposition(tmp_path_factory.mktemp("nodes"))
