@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli.local import joining_configuration
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.certificates import node_certificates
@@ -95,7 +95,7 @@ def responding(monkeypatch):
     reports = []
     init("10.0.0.1")
     monkeypatch.setattr(joining_configuration, "_running_report", lambda existing: reports[0])
-    monkeypatch.setattr(joining_configuration, "survey_from", lambda report: Survey(reports))
+    monkeypatch.setattr(joining_configuration, "survey_from", lambda report: HealthSurvey(reports))
     return reports
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.peers import introductions
@@ -47,7 +47,7 @@ def listed(session):
 
 
 def job_problems(report):
-    return {each.kind: each for each in find_problems(Survey([report])) if each.kind.startswith("job_")}
+    return {each.kind: each for each in find_problems(HealthSurvey([report])) if each.kind.startswith("job_")}
 
 
 def test_a_user_without_privileges_reports_and_the_problems_follow(node, root, new_user):

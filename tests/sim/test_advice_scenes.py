@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from tests.project.test_corrections_page import steps
 from tests.sim.cluster.clock_scene import DAY_MS, HOUR_MS
 from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
@@ -147,7 +147,7 @@ def test_the_advice_for_a_full_disk_frees_raw_points_and_touches_neither_results
     edge.restart_all()
     plant.sleep(20)
 
-    problems = find_problems(Survey([node.node.report() for node in edge.nodes]))
+    problems = find_problems(HealthSurvey([node.node.report() for node in edge.nodes]))
     advice = next(problem.message for problem in problems if problem.kind == "disk_full")
     assert "set a shorter TTL" in advice
     assert "A DELETE would also remove results" in advice

@@ -12,7 +12,7 @@ import pytest
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.client.admin.health import group_checks
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.datagroup import entries
@@ -62,7 +62,9 @@ def test_a_purge_that_does_not_advance_is_a_problem_until_it_does(monkeypatch):
     home = scene.owner(scene.database)
 
     def problems():
-        return [(each.kind, each.subject) for each in find_problems(Survey([n.node.report() for n in scene.nodes]))]
+        return [
+            (each.kind, each.subject) for each in find_problems(HealthSurvey([n.node.report() for n in scene.nodes]))
+        ]
 
     with held_purges(home):
         begin(scene.dropping, delete(scene.dropping, scene.database))

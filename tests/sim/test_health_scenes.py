@@ -8,7 +8,7 @@ from iotdb_cluster.client.admin.health import move_checks
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flush_timing import FlushReason, FlushTiming
@@ -54,7 +54,7 @@ class Operator:
         """The kind and the subject of each problem after a moment."""
         self._scene.run_ms(SURVEY_MS)
         reports = [Report.from_json(node.node.report().to_json()) for node in self._scene.nodes if node.is_alive]
-        problems = find_problems(self._watch.note(Survey(reports), self._scene.scheduler.now_us / 1e6))
+        problems = find_problems(self._watch.note(HealthSurvey(reports), self._scene.scheduler.now_us / 1e6))
         self.seen |= {(each.severity, each.kind) for each in problems}
         self.messages = "\n".join(each.message for each in problems)
         return [(each.kind, each.subject) for each in problems]

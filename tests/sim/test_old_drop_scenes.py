@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers import purges
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.databases.generations import Generations
@@ -212,7 +212,7 @@ def test_a_move_waits_until_a_leftover_with_living_rows_is_gone(moved):
     scene.run_ms(4_000)
 
     assert NEW in scene.times()
-    problems = find_problems(Survey([each.node.report() for each in scene.nodes]))
+    problems = find_problems(HealthSurvey([each.node.report() for each in scene.nodes]))
     assert [("leftover_kept", f"group data {home}")] == [(each.kind, each.subject) for each in problems]
     assert None is finish(scene, begin(node, delete(node, f"{top}.line")))
     scene.balanced()

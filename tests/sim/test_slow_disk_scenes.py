@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.cluster.controllers.leaders import pause
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.types.formats import Feature
@@ -29,7 +29,7 @@ long = pytest.mark.long
 
 def problems(scene):
     reports = [Report.from_json(node.node.report().to_json()) for node in scene.nodes if node.is_alive]
-    return [(each.kind, each.subject) for each in find_problems(Survey(reports))]
+    return [(each.kind, each.subject) for each in find_problems(HealthSurvey(reports))]
 
 
 def warning_about(node):

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.clock import RequestProgress
 from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
 from iotdb_cluster.cluster.controllers.leaders.pause import FIRST_PAUSE_MS, GROWTH
@@ -57,7 +57,7 @@ class LinkScene(SlowDiskScene):
 
     def problems(self, *nodes):
         reports = [Report.from_json(node.node.report().to_json()) for node in nodes]
-        return {each.kind: each.message for each in find_problems(Survey(reports))}
+        return {each.kind: each.message for each in find_problems(HealthSurvey(reports))}
 
 
 def play_large_write():

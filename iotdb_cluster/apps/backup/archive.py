@@ -19,7 +19,7 @@ from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from operator import index
 
 from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB
-from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, Part, uncovered
+from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, BackupPart, uncovered
 from iotdb_cluster.apps.backup.places import Place, open_place
 from iotdb_cluster.apps.backup.saved_files import FILES, SavedFiles
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
@@ -48,7 +48,7 @@ class BackupGeneration:
 
     name: str
     state: MetaState
-    databases: Mapping[str, Sequence[Part]]
+    databases: Mapping[str, Sequence[BackupPart]]
     tested: frozenset[bytes] = frozenset()
     """The `record_key` of each of its files that this backup or an earlier one has decoded without a fault."""
 
@@ -130,27 +130,27 @@ class BackupGeneration:
             raise Corruption(where, 0, why, _OTHER_GENERATIONS) from error
 
 
-def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
-    return Part(node, MoveContent.decode(content.encode()), frozenset(map(index, buckets)))
+def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> BackupPart:
+    return BackupPart(node, MoveContent.decode(content.encode()), frozenset(map(index, buckets)))
 
 
-def _checksums_json(part: Part) -> list[list[int]]:
+def _checksums_json(part: BackupPart) -> list[list[int]]:
     return [[first, checksum.points, checksum.total] for first, checksum in sorted(part.checksums.items())]
 
 
-def _with_checksums(part: Part, listed: Iterable[Sequence[int]]) -> Part:
+def _with_checksums(part: BackupPart, listed: Iterable[Sequence[int]]) -> BackupPart:
     return replace(part, checksums={index(first): Checksum(index(n), index(total)) for first, n, total in listed})
 
 
-def _recent_deletions_text(part: Part) -> str:
+def _recent_deletions_text(part: BackupPart) -> str:
     return Manifest(deletions=part.recent_deletions).encode().decode() if part.recent_deletions else ""
 
 
-def _with_recent_deletions(part: Part, text: str) -> Part:
+def _with_recent_deletions(part: BackupPart, text: str) -> BackupPart:
     return replace(part, recent_deletions=Manifest.decode(text.encode()).deletions) if text else part
 
 
-def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:
+def _check(state: MetaState, databases: Mapping[str, Sequence[BackupPart]]) -> None:
     """Raise `RequestError` unless the parts fit their databases. A right checksum does not show that."""
     if state.table is None or not state.is_bootstrapped:
         raise MalformedInput("it has no cluster")

@@ -7,7 +7,7 @@ from itertools import chain
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.checking import CheckPlan
-from iotdb_cluster.apps.backup.parts import OfferedPart, Part, warn_of_disputes
+from iotdb_cluster.apps.backup.parts import BackupPart, OfferedPart, warn_of_disputes
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.reuse import part_to_save
 from iotdb_cluster.apps.backup.rows import files_by_period
@@ -40,7 +40,7 @@ def back_up(
         raise CommandRefused(
             f"{archive.place.name} has backups of another cluster, which --keep would delete: choose a new directory"
         )
-    state, found = source.state, dict[str, list[Part]]()
+    state, found = source.state, dict[str, list[BackupPart]]()
     tested = frozenset[bytes]() if before is None else before.tested
     for path in state.databases:
         earlier = () if before is None else before.databases.get(path, ())
@@ -76,12 +76,12 @@ class _DatabaseCopy:
         self,
         archive: Archive,
         database: str,
-        earlier: Sequence[Part],
+        earlier: Sequence[BackupPart],
         tested: Container[bytes],
         checks: CheckPlan,
         progress: Progress,
     ) -> None:
-        self.saved: dict[OfferedPart, Part] = {}
+        self.saved: dict[OfferedPart, BackupPart] = {}
         """What the new generation has for each part that was copied."""
         self._archive = archive
         self._tested = tested
@@ -111,7 +111,7 @@ class _DatabaseCopy:
             self._pull(offered, sources[file.digest], file)
         self.saved[offered] = part
 
-    def _discard_damaged(self, part: Part) -> None:
+    def _discard_damaged(self, part: BackupPart) -> None:
         place = self._archive.place
         if place.checks_itself:
             return
@@ -178,7 +178,7 @@ def without_unreadable(
             lost.append(file)
         progress.advance(file.size)
 
-    def rest_of(part: Part) -> Part:
+    def rest_of(part: BackupPart) -> BackupPart:
         manifest = without_files(part.content.as_manifest(), set(lost))
         return replace(part, content=replace(part.content, databases=manifest.databases))
 

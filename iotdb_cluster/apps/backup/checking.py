@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate, chain, islice
 
 from iotdb_cluster.apps.backup.archive import Archive, number_of
-from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.buckets import Buckets
@@ -38,7 +38,7 @@ class CheckPlan:
             return cls()
         return cls(every, number_of(names[-1]) + 1, outgoing)
 
-    def due_files(self, database: str, part: Part) -> list[DataFile]:
+    def due_files(self, database: str, part: BackupPart) -> list[DataFile]:
         """The files to read among those of a part of the new generation, which have their names in the archive."""
         staying = {file.name for file in part.content.files}
         removed = _Times(

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 
 from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
-from iotdb_cluster.apps.backup.parts import Part, expired_times, incomplete_records
+from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
@@ -41,7 +41,7 @@ class MissingPoints:
         self,
         saved: MetaState,
         path: str,
-        parts: Sequence[Part],
+        parts: Sequence[BackupPart],
         live: LiveDatabase,
         chosen: Mapping[str, Sequence[str]],
         skipped: Mapping[str, int],

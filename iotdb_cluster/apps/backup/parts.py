@@ -35,7 +35,7 @@ ALL_BUCKETS = frozenset(range(BUCKETS))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Part:
+class BackupPart:
     """The devices of some buckets after one entry of their group's log. Its files may have rows of others, too.
 
     `node` is the replica that has most of these files. A database that is not spread has one part with all buckets.
@@ -57,7 +57,7 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class OfferedPart(Part):
+class OfferedPart(BackupPart):
     read: Callable[[DataFile, int], bytes]
     """Returns some bytes of a file from an offset on."""
     history: RemoteHistory | None = None
@@ -97,15 +97,15 @@ def content_of_buckets(manifest: Manifest, database: str, buckets: Buckets) -> M
     return of_buckets(move_content_of(manifest, [database]), {database: None if buckets == ALL_BUCKETS else buckets})
 
 
-def uncovered(parts: Iterable[Part]) -> Buckets:
+def uncovered(parts: Iterable[BackupPart]) -> Buckets:
     return ALL_BUCKETS.difference(*(part.buckets for part in parts))
 
 
-def losses_in(parts: Iterable[Part]) -> set[FileLoss]:
+def losses_in(parts: Iterable[BackupPart]) -> set[FileLoss]:
     return {loss for part in parts for database in part.content.databases for loss in database.losses}
 
 
-def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[str, int]:
+def expired_times(state: MetaState, path: str, parts: Sequence[BackupPart]) -> dict[str, int]:
     """How far times to live may ever have deleted the points of a database, by device or pattern."""
     expired = dict(state.continuous_queries.expired)
     for database in (database for part in parts for database in part.content.databases):
@@ -114,7 +114,9 @@ def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[st
     return expiry_in(path, expired)
 
 
-def incomplete_records(state: MetaState, path: str, parts: Sequence[Part], target: str) -> tuple[IncompleteRecord, ...]:
+def incomplete_records(
+    state: MetaState, path: str, parts: Sequence[BackupPart], target: str
+) -> tuple[IncompleteRecord, ...]:
     """What a database was known to lack, for its copy at `target`. Its meta group may not have heard of every loss."""
     records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
     records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}

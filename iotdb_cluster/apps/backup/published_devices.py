@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
-from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.types.spans import Span
 
 
@@ -24,7 +24,7 @@ class PublishedDevice(NamedTuple):
 class PublishedDevices:
     """The devices that have had rows in the copy of a database, during one run."""
 
-    def __init__(self, before: Mapping[str, PublishedDevice], tags: DeviceTags, parts: Sequence[Part]) -> None:
+    def __init__(self, before: Mapping[str, PublishedDevice], tags: DeviceTags, parts: Sequence[BackupPart]) -> None:
         self._before = before
         self._days: dict[str, Span] = {device: (each.first_day, each.last_day) for device, each in before.items()}
         widened = {device: sorted(keys) for part in parts for device, keys in part.widened_series().of_device.items()}

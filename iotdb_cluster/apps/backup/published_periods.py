@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.types.periods import Checksum, sum_of
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span, pair_up
@@ -27,7 +27,7 @@ PublishedPeriods = Mapping[str, Sequence[PublishedPeriod]]
 """For each part of a database, by a digest of its buckets."""
 
 
-def periods_in(parts: Sequence[Part]) -> PublishedPeriods:
+def periods_in(parts: Sequence[BackupPart]) -> PublishedPeriods:
     found: dict[str, list[PublishedPeriod]] = {}
     for part in parts:
         periods = found[hashlib.sha256(repr(sorted(part.buckets)).encode()).hexdigest()[:16]] = []

@@ -23,7 +23,7 @@ from iotdb_cluster.apps.backup.expired_points import (
     rounded_measurements,
     with_expired_rows,
 )
-from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in, warn_of_disputes
+from iotdb_cluster.apps.backup.parts import BackupPart, OfferedPart, expired_times, losses_in, warn_of_disputes
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.apps.backup.published_devices import PublishedDevices
@@ -204,7 +204,9 @@ class Publisher:
                 yield day, _renewing(tables, update, parts)
             self.progress.advance(sum(file.rows for _, file in files))
 
-    def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> tuple[_Update, Callable[..., DayFormat]]:
+    def _prepare(
+        self, path: str, parts: Sequence[BackupPart], before: Record
+    ) -> tuple[_Update, Callable[..., DayFormat]]:
         """Also returns a function that makes the format again for other `exact` measurements."""
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
@@ -242,7 +244,7 @@ class Publisher:
                 f"{counted(len(days), 'day')} from before that, which may be the last copy of the lost points"
             )
 
-    def _has_same_columns(self, before: Record, path: str, form: DayFormat, parts: Sequence[Part]) -> bool:
+    def _has_same_columns(self, before: Record, path: str, form: DayFormat, parts: Sequence[BackupPart]) -> bool:
         """Otherwise every day may differ."""
         if before.devices is None:
             return before.columns == self._digest_before_0_8(path, form, parts)
@@ -251,7 +253,7 @@ class Publisher:
     def _columns_digest(self, form: DayFormat) -> str:
         return _digest(form.schema.names, form.schema.types, self.copy.keeps_expired)
 
-    def _digest_before_0_8(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
+    def _digest_before_0_8(self, path: str, form: DayFormat, parts: Sequence[BackupPart]) -> str:
         of_series = sorted((device, tags) for device, tags in form.tags.of_series.items() if tags)
         of_paths = self.source.state.tag_keys.below(path)
         widened = sorted(
@@ -321,7 +323,7 @@ def _digest(*values: object) -> str:
     return hashlib.sha256(repr(values).encode()).hexdigest()[:32]
 
 
-def _input_digest(part: Part, file: DataFile) -> str:
+def _input_digest(part: BackupPart, file: DataFile) -> str:
     """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))

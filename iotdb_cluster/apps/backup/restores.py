@@ -12,7 +12,7 @@ from itertools import accumulate
 import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
-from iotdb_cluster.apps.backup.parts import Part, expired_times, incomplete_records
+from iotdb_cluster.apps.backup.parts import BackupPart, expired_times, incomplete_records
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.apps.backup.sources import Calls, state_of
@@ -222,7 +222,7 @@ def _ways_around(state: MetaState, path: str, target: str) -> str:
     return f"{ways}. You can also choose others with --database"
 
 
-def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:
+def _twins(parts: Sequence[BackupPart]) -> Iterator[tuple[str, str]]:
     """Pairs of a series and a device at or below its path. Only different buckets keep them independent."""
     names_by_device: dict[str, list[set[str]]] = {}
     for run in runs_in(parts):

@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable
 from dataclasses import replace
 
 from iotdb_cluster.apps.backup.archive import archived
-from iotdb_cluster.apps.backup.parts import OfferedPart, Part, content_of_buckets
+from iotdb_cluster.apps.backup.parts import BackupPart, OfferedPart, content_of_buckets
 from iotdb_cluster.apps.backup.saved_checksums import SavedChecksums, TypeChanges
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.transfer.copy_plan import Holding, plan_copy
@@ -29,13 +29,13 @@ _LARGER_MAX = 2
 
 
 def part_to_save(
-    database: str, offered: OfferedPart, earlier: Iterable[Part], unusable: Container[str], reader: SavedChecksums
-) -> Part:
+    database: str, offered: OfferedPart, earlier: Iterable[BackupPart], unusable: Container[str], reader: SavedChecksums
+) -> BackupPart:
     """A part with the points of the offer, whose files have their names in the archive.
 
     `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be kept.
     """
-    as_offered = Part(offered.node, archived(offered.content), offered.buckets, offered.checksums)
+    as_offered = BackupPart(offered.node, archived(offered.content), offered.buckets, offered.checksums)
     if offered.history is None:
         return as_offered
     as_offered = replace(as_offered, recent_deletions=deletions_of(database, offered.history.manifest.recent_deletions))
@@ -66,7 +66,7 @@ def part_to_save(
     return part if 2 * _offered_bytes(part, offered) >= content.size_bytes else replace(part, node=before.node)
 
 
-def _is_comparable(part: Part, offered: Part) -> bool:
+def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
     """True for the same buckets of the same database. The deletions of a part are restricted to its buckets."""
     generations = [each.generation for each in part.content.databases]
     return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
@@ -75,7 +75,7 @@ def _is_comparable(part: Part, offered: Part) -> bool:
 class _CandidatePeriods:
     """The saved periods that are worth keeping in place of the offer's files, if they have the same points."""
 
-    def __init__(self, database: str, before: Part, offered: Part, reader: SavedChecksums) -> None:
+    def __init__(self, database: str, before: BackupPart, offered: BackupPart, reader: SavedChecksums) -> None:
         self.periods: dict[int, Period] = {}
         """By their first time."""
         self._worth_reading: set[int] = set()
@@ -85,7 +85,7 @@ class _CandidatePeriods:
         self._choose(database, before, offered)
         reader.expect(sum(self.periods[first].size for first in self._worth_reading))
 
-    def _choose(self, database: str, before: Part, offered: Part) -> None:
+    def _choose(self, database: str, before: BackupPart, offered: BackupPart) -> None:
         digests = {file.digest for file in offered.content.files}
         tile_starts = {file.min_time for file in offered.content.files if file.is_tile}
         advancing = _expiry_ends(offered) - _expiry_ends(before)
@@ -116,7 +116,7 @@ class _CandidatePeriods:
         return self._reader.computed(saved, known, wanted, self._types) if saved.first in self._worth_reading else None
 
 
-def _expiry_ends(part: Part) -> set[int]:
+def _expiry_ends(part: BackupPart) -> set[int]:
     """The times up to which TTLs have deleted points."""
     return {end for each in part.content.databases for end in (each.expired, *each.device_expiry.times.values())}
 
@@ -128,6 +128,6 @@ def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Conta
     return is_covered and not had_tiles and any(each.first in tile_starts for each in pair.other)
 
 
-def _offered_bytes(part: Part, offered: Part) -> int:
+def _offered_bytes(part: BackupPart, offered: BackupPart) -> int:
     digests = {file.digest for file in offered.content.files}
     return sum(file.size for file in part.content.files if file.digest in digests)

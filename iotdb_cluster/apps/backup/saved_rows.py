@@ -5,7 +5,7 @@ from itertools import groupby, islice
 from operator import itemgetter
 
 from iotdb_cluster.apps.backup.archive import Archive
-from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.apps.backup.parts import BackupPart
 from iotdb_cluster.apps.backup.rows import files_by_period, final_rows
 from iotdb_cluster.apps.backup.saved_files import FILES
 from iotdb_cluster.protocol.payloads.plans import encode_plan
@@ -27,19 +27,19 @@ def renamed_path(database: str, target: str, path: str) -> str:
     return target + path[len(database) :]
 
 
-def runs_in(parts: Sequence[Part]) -> Iterator[SeriesRun]:
+def runs_in(parts: Sequence[BackupPart]) -> Iterator[SeriesRun]:
     """The series of each part in the order of their creation. A short run can stand for millions of series."""
     for part in parts:
         runs = [run for database in part.content.databases for run in database.runs]
         yield from sorted(runs, key=lambda run: run.created)
 
 
-def files_within(part: Part, span: Span) -> list[DataFile]:
+def files_within(part: BackupPart, span: Span) -> list[DataFile]:
     return [file for file in part.content.files if file.min_time <= span[1] and span[0] <= file.max_time]
 
 
 def saved_rows(
-    archive: Archive, parts: Sequence[Part], span: Span, devices: Container[str] | None = None
+    archive: Archive, parts: Sequence[BackupPart], span: Span, devices: Container[str] | None = None
 ) -> Iterator[DeviceRows]:
     """The final rows of all or some devices within a span of time. Raises `Corruption`."""
     place = archive.place

@@ -9,7 +9,7 @@ from functools import cache, partial
 
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import Survey, take_survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, RequestError
@@ -32,10 +32,10 @@ class Surveyor:
         self._nodes = nodes
         self._watch = ProgressWatch()
 
-    def survey(self, session: Session) -> Survey:
+    def survey(self, session: Session) -> HealthSurvey:
         """Each report says whether its node reaches a majority. Raises `NoLeader` if no node responds."""
 
-        def addresses(survey: Survey) -> Iterator[Address]:
+        def addresses(survey: HealthSurvey) -> Iterator[Address]:
             yield from self._addresses(survey)
             if not _names_client_ports(survey):
                 with session.query("SHOW DATANODES") as rows:
@@ -45,7 +45,7 @@ class Surveyor:
         ask = cache(partial(_report, confirm=True))
         return self._watch.note(take_survey(self._first_report(ask), addresses, ask), time.monotonic())
 
-    def survey_without_login(self, own: Report | None) -> Survey:
+    def survey_without_login(self, own: Report | None) -> HealthSurvey:
         """`own` is the report of the first node, if it has responded. Raises `MembersUnknown`."""
         ask_other = cache(partial(_report, confirm=False))
 
@@ -71,14 +71,14 @@ class Surveyor:
             )
         return blind[0]
 
-    def _addresses(self, survey: Survey) -> Iterable[Address]:
+    def _addresses(self, survey: HealthSurvey) -> Iterable[Address]:
         """Where the silent members may be: at the ports that nodes have heard of, or else at those of the settings."""
         ports = {node: port for report in survey.reports.values() for node, port in report.client_ports.items()}
         known = [(member.ip, ports[member.identifier]) for member in survey.silent if member.identifier in ports]
         return known if len(known) == len(survey.silent) else [*known, *self._nodes]
 
 
-def _names_client_ports(survey: Survey) -> bool:
+def _names_client_ports(survey: HealthSurvey) -> bool:
     """False if only nodes of 0.3 and earlier have responded."""
     return any(report.client_ports for report in survey.reports.values())
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-from iotdb_cluster.apps.pipe.pieces import Piece
+from iotdb_cluster.apps.pipe.pieces import SpanPiece
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.types.spans import MarkedSpan, joined_if_near, subtracted
@@ -40,7 +40,7 @@ class Outcome:
     """What the centre's time to live has refused."""
 
     @classmethod
-    def of(cls, pieces: Sequence[Piece]) -> "Outcome":
+    def of(cls, pieces: Sequence[SpanPiece]) -> "Outcome":
         return cls([piece.span for piece in pieces], sum(piece.points for piece in pieces))
 
 

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.apps.pipe.pieces import Piece, Selection
+from iotdb_cluster.apps.pipe.pieces import Selection, SpanPiece
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.storage.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.storage.columns.values import TIME, Times
@@ -101,7 +101,7 @@ class Comparison:
         self.may_have_surplus = False
         """True once the centre has shown points of a device whose digests differ."""
 
-    def differences(self, pieces: Sequence[Piece]) -> Iterator[list[Difference]]:
+    def differences(self, pieces: Sequence[SpanPiece]) -> Iterator[list[Difference]]:
         """The differences in batches. Those of a batch concern only whole devices, or only series."""
         scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
         suspects: list[_SuspectRange] = []
@@ -117,7 +117,7 @@ class Comparison:
             for suspect, at_centre, at_edge in zip(asked, centre_tables, edge_tables, strict=True):
                 suspects[:0] = yield from self._by_series(suspect, at_edge, at_centre)
 
-    def _compared_times(self, piece: Piece) -> tuple[int, int]:
+    def _compared_times(self, piece: SpanPiece) -> tuple[int, int]:
         """The centre may have years that have expired at the edge. It should not count them for nothing."""
         first, last, _ = piece.span
         begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
@@ -135,7 +135,7 @@ class Comparison:
         return ExpiredTimes({rule: time if time <= refused.of(rule) else LEAST_TIME for rule, time in rules.items()})
 
     def _by_devices(
-        self, piece: Piece, scope: Scope, at_centre: DigestTable
+        self, piece: SpanPiece, scope: Scope, at_centre: DigestTable
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
         """Yields the differences that need no closer look, and returns the rest."""
         missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())

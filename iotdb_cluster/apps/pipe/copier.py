@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
-from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
+from iotdb_cluster.apps.pipe.pieces import Pieces, Selection, SpanPiece
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
@@ -128,11 +128,11 @@ class Copier:
 
     # -- comparing -----------------------------------------------------------------------------------------------------
 
-    def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[Piece]:
+    def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[SpanPiece]:
         """Small spans are handled together, because each call to the centre costs a round trip."""
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
-        pieces: list[Piece] = []
+        pieces: list[SpanPiece] = []
         points = 0
         for span in spans:
             piece = self._pieces.first_of(span, max_points, self._selection_of(span))
@@ -157,34 +157,34 @@ class Copier:
 
         return Selection(None if len(matched) == len(names) else tuple(sorted(matched)), is_deleted)
 
-    def _may_conflict(self, pieces: Sequence[Piece]) -> bool:
+    def _may_conflict(self, pieces: Sequence[SpanPiece]) -> bool:
         return any(self._conflicts.need_exact_comparison(piece.span) for piece in pieces)
 
     def _comparison(self, *, with_surplus: bool, is_exact: bool) -> Comparison:
         points = 0 if is_exact else self._centre.pace.request_points
         return Comparison(self._edge, self._centre, with_surplus=with_surplus, unequal_points=points)
 
-    def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[MarkedSpan, ...]:
+    def _times_of_surplus(self, pieces: Sequence[SpanPiece]) -> tuple[MarkedSpan, ...]:
         times: tuple[MarkedSpan, ...] = ()
         for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
             times = joined([*times, *(diff.span for diff in batch if diff.kind is DifferenceKind.SURPLUS)])
             self._after_request()
         return times
 
-    def _times_of_foreign_series(self, pieces: Sequence[Piece]) -> list[MarkedSpan]:
+    def _times_of_foreign_series(self, pieces: Sequence[SpanPiece]) -> list[MarkedSpan]:
         """The centre has series that are not carried. The edge may create one later, and then a DELETE matches it."""
         digests = self._series_at_centre(pieces, self._schemas.foreign_devices)
         return [
             MarkedSpan(digest.first, digest.last) for digest in digests if not self._schemas.is_carried(*digest.key)
         ]
 
-    def _left_out_at_centre(self, pieces: Sequence[Piece]) -> list[tuple[SeriesKey, MarkedSpan]]:
+    def _left_out_at_centre(self, pieces: Sequence[SpanPiece]) -> list[tuple[SeriesKey, MarkedSpan]]:
         """The times at which the centre has points of the series that are left out."""
         keys = {series.key for series in self._schemas.left_out}
         digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
         return [(digest.key, MarkedSpan(digest.first, digest.last)) for digest in digests if digest.key in keys]
 
-    def _series_at_centre(self, pieces: Sequence[Piece], devices: tuple[str, ...]) -> list[RangeDigest]:
+    def _series_at_centre(self, pieces: Sequence[SpanPiece], devices: tuple[str, ...]) -> list[RangeDigest]:
         scopes = [Scope(piece.span.first, piece.span.last, devices) for piece in pieces if devices]
         return [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
 
@@ -210,7 +210,7 @@ class Copier:
             self._add_losses(outcome, LossCause.DELETE_OF_ONLY_COPY, [(diff.key, part) for part in verdict.only_copy])
         return named
 
-    def _deleted_points(self, pieces: Sequence[Piece], outcome: Outcome) -> Iterator[list[Difference]]:
+    def _deleted_points(self, pieces: Sequence[SpanPiece], outcome: Outcome) -> Iterator[list[Difference]]:
         """Yields the points that only the centre has because of a DELETE. Lists those of which that is not known."""
         database = self._edge.database.path
         for piece in pieces:
@@ -242,12 +242,14 @@ class Copier:
             path = current_path_text(self._edge.database.path + device)
             outcome.too_old.append(Loss("", LossCause.TOO_OLD_FOR_CENTRE, path, times.first, times.last))
 
-    def _send_all(self, comparison: Comparison, pieces: Sequence[Piece], outcome: Outcome) -> None:
+    def _send_all(self, comparison: Comparison, pieces: Sequence[SpanPiece], outcome: Outcome) -> None:
         with self._outbox(outcome) as outbox:
             for batch in comparison.differences(pieces):
                 self._send([diff for diff in batch if diff.kind is not DifferenceKind.SURPLUS], outbox)
 
-    def _send_exactly(self, pieces: Sequence[Piece], outcome: Outcome, *, with_surplus: bool) -> tuple[MarkedSpan, ...]:
+    def _send_exactly(
+        self, pieces: Sequence[SpanPiece], outcome: Outcome, *, with_surplus: bool
+    ) -> tuple[MarkedSpan, ...]:
         """Send only the points that differ and are not protected. Returns the times of the centre's own points."""
         centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.

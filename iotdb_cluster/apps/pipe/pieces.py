@@ -20,7 +20,7 @@ class Selection(NamedTuple):
     """Tells it by device and measurement."""
 
 
-class Piece(NamedTuple):
+class SpanPiece(NamedTuple):
     """The first part of a span, with a digest for each selected device that has points then at the edge."""
 
     span: MarkedSpan
@@ -40,7 +40,7 @@ class Pieces:
         self._length = _ANY_LENGTH
         """The length of the next time range to count. It follows the density of the points that were counted last."""
 
-    def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> Piece:
+    def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> SpanPiece:
         """The piece with which a span begins. It has more than half of `max_points`, unless it is the whole span."""
         digests = DigestTable()
         points = 0
@@ -50,7 +50,7 @@ class Pieces:
             add_digests(digests, counted)
             points += sum(digest.points for digest in counted)
             start = last + 1
-        return Piece(span._replace(last=start - 1), selection, digests)
+        return SpanPiece(span._replace(last=start - 1), selection, digests)
 
     def _count_first_part(self, scope: Scope, max_points: int) -> tuple[int, tuple[RangeDigest, ...]]:
         """Try ever shorter parts until the edge counts one completely. Returns its last time and its digests."""

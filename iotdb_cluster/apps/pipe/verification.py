@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from iotdb_cluster.apps.pipe.client import PipeClient, check_precisions
 from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
-from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
+from iotdb_cluster.apps.pipe.pieces import Pieces, Selection, SpanPiece
 from iotdb_cluster.apps.pipe.schema_differences import (
     device_differences,
     key_conflict_text,
@@ -147,7 +147,7 @@ class Verification:
                     found[f"{series_text(database, device, series.name)} is only at the centre"] = Mismatch.SURPLUS
         return found
 
-    def _compare(self, pieces: Iterator[Piece]) -> dict[tuple[str, DifferenceKind], _Finding]:
+    def _compare(self, pieces: Iterator[SpanPiece]) -> dict[tuple[str, DifferenceKind], _Finding]:
         findings: dict[tuple[str, DifferenceKind], _Finding] = {}
         for batch in self._differences(pieces):
             by_key: dict[tuple[str, DifferenceKind], list[Difference]] = {}
@@ -168,7 +168,7 @@ class Verification:
                 self._verdict.skipped_points += finding.points
         return {key: findings[key] for key in sorted(findings, key=str) if findings[key].spans}
 
-    def _differences(self, pieces: Iterator[Piece]) -> Iterator[list[Difference]]:
+    def _differences(self, pieces: Iterator[SpanPiece]) -> Iterator[list[Difference]]:
         comparison = Comparison(self._edge, self._centre, with_surplus=self._with_surplus)
         for piece in pieces:
             if piece.span.last > self._refused.earliest:
@@ -176,7 +176,7 @@ class Verification:
                     yield [diff for diff in batch if diff.last > self._refused.of(diff.device)]
             self._show(f"{self._verdict.points:,} points, up to {self._time_text(piece.span.last) or 'the end'}")
 
-    def _pieces(self, spans: Sequence[MarkedSpan], devices: tuple[str, ...] | None) -> Iterator[Piece]:
+    def _pieces(self, spans: Sequence[MarkedSpan], devices: tuple[str, ...] | None) -> Iterator[SpanPiece]:
         pieces = Pieces(self._edge)
         selection = Selection(devices, lambda *key: key not in self._incomparable)
         for first, last, _ in spans:
@@ -185,7 +185,7 @@ class Verification:
                 yield piece
                 first = piece.span.last + 1
 
-    def _counted(self, pieces: Iterator[Piece]) -> Iterator[Piece]:
+    def _counted(self, pieces: Iterator[SpanPiece]) -> Iterator[SpanPiece]:
         for piece in pieces:
             too_old = [digest for digest in piece.digests.values() if digest.last <= self._refused.of(digest.device)]
             skipped = sum(digest.points for digest in too_old)

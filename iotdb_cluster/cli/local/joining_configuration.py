@@ -21,7 +21,7 @@ from iotdb_cluster.cli.local.new_configuration import (
 from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.health.lost_nodes import group_without_majority, remedy_for_loss
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.node_changes import survey_from
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
@@ -101,7 +101,7 @@ class _Growth:
     """The step from an existing node to further `hosts`. `survey` is None if the node does not run."""
 
     existing: Configuration
-    survey: Survey | None
+    survey: HealthSurvey | None
     hosts: Sequence[str]
     zones: Mapping[str, str]
     """The zone that the user has named for each host, or the empty string."""

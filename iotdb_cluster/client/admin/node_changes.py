@@ -7,7 +7,7 @@ from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
 from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
-from iotdb_cluster.client.admin.health.survey import Survey, take_survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
@@ -288,7 +288,7 @@ def _first_report(asked: Sequence[Address], avoided: Address | None = None) -> R
     return next((report for report in reports if report is not None and not report.blind), None)
 
 
-def survey_from(report: Report) -> Survey:
+def survey_from(report: Report) -> HealthSurvey:
     """Add the reports of the other members. One with another secret counts as silent."""
 
     def ask(address: Address) -> Report | None:
@@ -301,7 +301,7 @@ def survey_from(report: Report) -> Survey:
 
 
 def _zone_plan(report: Report) -> ZonePlan:
-    return ZonePlan.of_cluster(Survey([report]))
+    return ZonePlan.of_cluster(HealthSurvey([report]))
 
 
 def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:

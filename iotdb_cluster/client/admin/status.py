@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.copy_texts import missing_bytes
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey, take_survey
 from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, verdict
 from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.connections.failover import Address
@@ -291,14 +291,14 @@ def _required_report(address: Address) -> Report:
     return report
 
 
-def _survey_through(address: Address, refusals: dict[Address, str]) -> Survey:
+def _survey_through(address: Address, refusals: dict[Address, str]) -> HealthSurvey:
     """Ask a node, and then the other members of its cluster.
 
     `refusals` collects the members that give no report, with their reason if they name one. They are not asked again,
     because each attempt may last until its timeout.
     """
 
-    def unasked(survey: Survey) -> list[Address]:
+    def unasked(survey: HealthSurvey) -> list[Address]:
         return [member.meta_address for member in survey.silent if member.meta_address not in refusals]
 
     def ask(member: Address) -> Report | None:
@@ -316,10 +316,10 @@ def _survey_through(address: Address, refusals: dict[Address, str]) -> Survey:
 
 def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
     """The cluster of the first report that knows one. Members without a report count as silent."""
-    return status_of(Survey(reports))
+    return status_of(HealthSurvey(reports))
 
 
-def status_of(survey: Survey) -> ClusterStatus:
+def status_of(survey: HealthSurvey) -> ClusterStatus:
     newest, reports = survey.newest, list(survey.reports.values())
     return ClusterStatus(
         cluster_name=newest.cluster_name,
@@ -348,7 +348,7 @@ def status_of(survey: Survey) -> ClusterStatus:
     )
 
 
-def _comparisons(survey: Survey) -> dict[NodeId, ComparisonReport | None]:
+def _comparisons(survey: HealthSurvey) -> dict[NodeId, ComparisonReport | None]:
     comparisons: dict[NodeId, ComparisonReport | None] = {}
     for group in survey.needed_groups:
         if group.header is not None and len(group.voters) > 1:
@@ -400,7 +400,7 @@ def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
     return MoveStatus(move.number, move.source, move.target, move.slots, move.state, tuple(copies))
 
 
-def _node_status(node: Node, survey: Survey) -> NodeStatus:
+def _node_status(node: Node, survey: HealthSurvey) -> NodeStatus:
     newest, report, silent_ms = survey.newest, survey.reports.get(node.identifier), survey.silent_ms(node.identifier)
     owned = sorted(
         name for name, header in newest.storage_groups.items() if node.identifier in newest.buckets.get(name, [header])

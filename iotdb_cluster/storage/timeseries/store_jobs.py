@@ -18,7 +18,7 @@ from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.proof import FileChecksums
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
-from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, SurveyTask
+from iotdb_cluster.storage.timeseries.jobs.survey import IndexSurvey, SurveyJob, SurveyTask
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
 from iotdb_cluster.storage.timeseries.parquet.failed_jobs import MEMORY
@@ -263,7 +263,7 @@ class StoreJobs:
             choice = next_split(usable, splits, most_bytes)
         else:
             choice = self._chooser.choose(usable, self._files.place.settings, most_bytes, splits, may_fold=may_fold)
-        if isinstance(choice, Survey):
+        if isinstance(choice, IndexSurvey):
             return self._begin_survey(choice, has_room=most_bytes >= _SURVEY_ROOM_BYTES)
         if choice is None:
             return None
@@ -280,7 +280,7 @@ class StoreJobs:
         choice = self._space.choose_reclaim(self._usable_databases(), reclaim)
         if choice is None:
             return None
-        if isinstance(choice, Survey):
+        if isinstance(choice, IndexSurvey):
             return self._begin_survey(choice, has_room=False)
 
         def should_stop(next_bytes: int) -> bool:
@@ -313,7 +313,7 @@ class StoreJobs:
             if path not in unnamed
         ]
 
-    def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
+    def _begin_survey(self, survey: IndexSurvey, *, has_room: bool) -> SurveyJob:
         owner = self._state.databases[survey.database]
         before = owner.files
         may_save = has_room and supports(self._files.place.settings.format, Feature.STORED_PARTITIONS)

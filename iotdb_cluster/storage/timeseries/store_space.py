@@ -7,7 +7,7 @@ from iotdb_cluster.storage.timeseries.jobs.choice import Usable
 from iotdb_cluster.storage.timeseries.jobs.job import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer
-from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
+from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, IndexSurvey
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
 from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
@@ -60,7 +60,7 @@ class StoreSpace:
             return True
         return self._state.removable_bytes > worth_bytes or self._state.has_dropped_files
 
-    def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | Survey | None:
+    def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | IndexSurvey | None:
         """A file that a reader holds would stay beside its new copy, and the last room would be gone.
 
         If no file is known to be worth it, a survey counts the deleted rows of further ones. A low disk repeats this
@@ -83,7 +83,7 @@ class StoreSpace:
             return choice
         for usable in databases:
             if files := tuple(islice(self._uncounted(usable), SURVEY_FILES)):
-                return Survey(usable.database.path, files)
+                return IndexSurvey(usable.database.path, files)
         return None
 
     def _uncounted(self, usable: Usable) -> Iterator[DataFile]:

@@ -9,7 +9,7 @@ from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.timeseries.store_schema import StoreSchema
@@ -47,7 +47,7 @@ def parts(serials, time=1):
 
 
 def problems(node):
-    return {problem.kind: problem.message for problem in find_problems(Survey([node.report()]))}
+    return {problem.kind: problem.message for problem in find_problems(HealthSurvey([node.report()]))}
 
 
 def fill(http):

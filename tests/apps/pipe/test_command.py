@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.cluster.metagroup.peers import introductions
@@ -145,7 +145,7 @@ class TestOnNodes:
     def test_the_edge_warns_of_an_old_sender_with_deletes_until_a_new_one_runs(self, edge, centre, run, monkeypatch):
         def warns_after(flags):
             run(edge, centre, f"--once {flags}", 0)
-            return "pipe_sender_outdated" in [problem.kind for problem in find_problems(Survey([edge.report()]))]
+            return "pipe_sender_outdated" in [problem.kind for problem in find_problems(HealthSurvey([edge.report()]))]
 
         with monkeypatch.context() as old:
             old.setattr("iotdb_cluster.server.requests.clients.PROGRESS_NOTES", "no client sends this")

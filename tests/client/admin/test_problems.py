@@ -9,7 +9,7 @@ import pytest
 from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.status.report import (
     CERTIFICATE_DAYS,
     DatabaseReport,
@@ -32,14 +32,14 @@ KILLED_SQL = ProcessReport("standard_sql", 3, -9, has_served=True)
 
 
 def problems(*reports):
-    return find_problems(Survey(reports))
+    return find_problems(HealthSurvey(reports))
 
 
 def over_time(reports_at, seconds):
     """The problems after a survey in each second. `reports_at` gives the reports of a second."""
     watch = ProgressWatch()
     for second in range(seconds + 1):
-        survey = watch.note(Survey(reports_at(second)), second)
+        survey = watch.note(HealthSurvey(reports_at(second)), second)
     return find_problems(survey)
 
 
@@ -66,7 +66,7 @@ def test_faults_come_first():
 def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
     watch = ProgressWatch()
     for second in (0, 3_600):
-        assert () == find_problems(watch.note(Survey([healthy(1), healthy(2), healthy(3)]), second))
+        assert () == find_problems(watch.note(HealthSurvey([healthy(1), healthy(2), healthy(3)]), second))
         assert not watch.has_doubts
 
 
@@ -156,7 +156,7 @@ def test_a_silent_member():
 
 
 def test_a_silent_member_is_not_to_be_started_if_it_refuses_or_leaves_or_is_replaced():
-    refusing = Survey([healthy(1), healthy(2)], {NODES[2].meta_address: "the certificate is refused"})
+    refusing = HealthSurvey([healthy(1), healthy(2)], {NODES[2].meta_address: "the certificate is refused"})
     assert_only(find_problems(refusing), "node_silent", THIRD, "the certificate is refused")
     assert_only(problems(healthy(1, states={3: "leaving"}), healthy(2)), "node_silent", THIRD, "being removed")
     found = problems(healthy(1, members=(*NODES, STRANGER)), healthy(2), healthy(3, node=STRANGER))
@@ -172,7 +172,7 @@ def test_a_member_of_another_cluster_decides_nothing_even_if_its_log_is_longer()
     other = report(
         3, group(None, 77, 77, term=9), node=STRANGER, members=(STRANGER,), cluster_id="cd", table_version=99
     )
-    survey = Survey([healthy(1, format_conflicts={"127.0.0.1:9003": "it has format 9"}), healthy(2), other])
+    survey = HealthSurvey([healthy(1, format_conflicts={"127.0.0.1:9003": "it has format 9"}), healthy(2), other])
     assert (NODES, 1) == (survey.members, survey.groups[None].leader)
     assert_only(find_problems(survey), "node_of_other_cluster", THIRD, "cd, not ab", "iotdb-cluster replace 3")
 
@@ -242,7 +242,7 @@ def test_a_cluster_that_is_not_bootstrapped():
 def test_the_loss_of_a_majority_shows_at_once():
     watch = ProgressWatch()
     lonely = report(1, *(group(header, None, 1) for header in HEADERS))
-    first, *others = find_problems(watch.note(Survey([lonely]), 0))
+    first, *others = find_problems(watch.note(HealthSurvey([lonely]), 0))
     assert_only([first], "no_quorum", "cluster", "1 of 3 voters", "--from-dir")
     assert (["node_silent"] * 2, False) == ([each.kind for each in others], watch.has_doubts)
 
@@ -286,10 +286,10 @@ def test_an_election_is_no_problem_until_it_takes_too_long():
 
 def test_an_election_that_a_rare_survey_meets_is_no_problem():
     watch = ProgressWatch()
-    watch.note(Survey([healthy(1), healthy(2), healthy(3)]), 0)
-    assert () == find_problems(watch.note(Survey(without_leader()), 60))
+    watch.note(HealthSurvey([healthy(1), healthy(2), healthy(3)]), 0)
+    assert () == find_problems(watch.note(HealthSurvey(without_leader()), 60))
     one_has_timed_out = [healthy(me, group(2, None if me == 3 else 1, me, **at(51))) for me in (1, 2, 3)]
-    assert () == find_problems(watch.note(Survey(one_has_timed_out), 120))
+    assert () == find_problems(watch.note(HealthSurvey(one_has_timed_out), 120))
 
 
 def test_leaders_that_come_and_go_without_a_commit():
@@ -326,7 +326,7 @@ def busy(second, lag):
 def test_a_replica_that_follows_a_busy_leader_is_not_behind():
     watch = ProgressWatch()
     for second in range(30):
-        assert () == find_problems(watch.note(Survey(busy(second, lag=900)), second))
+        assert () == find_problems(watch.note(HealthSurvey(busy(second, lag=900)), second))
         assert (second < 2) == watch.has_doubts
 
 
@@ -345,15 +345,15 @@ def test_a_survey_during_a_change_of_leader_does_not_forget_a_replica_that_is_be
 
     watch = ProgressWatch()
     for second in range(2):
-        watch.note(Survey(reports(second)), second)
+        watch.note(HealthSurvey(reports(second)), second)
         assert watch.has_doubts
     assert_only(over_time(reports, 5), "replica_behind", THIRD)
 
 
 def test_a_group_that_has_just_lost_its_leader_needs_a_further_survey():
     watch = ProgressWatch()
-    watch.note(Survey([healthy(1), healthy(2), healthy(3)]), 0)
-    watch.note(Survey(without_leader()), 1)
+    watch.note(HealthSurvey([healthy(1), healthy(2), healthy(3)]), 0)
+    watch.note(HealthSurvey(without_leader()), 1)
     assert watch.has_doubts
 
 
@@ -364,8 +364,8 @@ def test_a_replica_with_every_entry_is_behind_while_it_hears_no_leader():
 
 def test_after_a_restart_of_all_nodes_replicas_are_judged_by_the_new_leader():
     watch = ProgressWatch()
-    watch.note(Survey([healthy(me, group(2, None, me, **at(0))) for me in (1, 2, 3)]), 0)
-    watch.note(Survey([healthy(me, group(2, 1, me, **at(0 if me == 3 else 50))) for me in (1, 2, 3)]), 1)
+    watch.note(HealthSurvey([healthy(me, group(2, None, me, **at(0))) for me in (1, 2, 3)]), 0)
+    watch.note(HealthSurvey([healthy(me, group(2, 1, me, **at(0 if me == 3 else 50))) for me in (1, 2, 3)]), 1)
     assert watch.has_doubts
 
 

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
@@ -108,7 +108,7 @@ def test_an_unsafe_cluster_gets_one_warning_with_the_nodes_to_move_or_add(ring, 
     assert (False, [kind]) == (status.survives_zone_loss, list(messages(status)))
     assert remedy in messages(status)[kind]
     # The commands give the same verdict and the same remedy.
-    forecast = ZonePlan.of_cluster(Survey(reports_of(ring, replica_num))).forecast()
+    forecast = ZonePlan.of_cluster(HealthSurvey(reports_of(ring, replica_num))).forecast()
     assert remedy in forecast[0]
     assert status.zone_verdict.partition("not survive")[2] in forecast[0]
 

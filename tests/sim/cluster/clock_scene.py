@@ -3,7 +3,7 @@
 from typing import Any
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from tests.sim.cluster.query_scene import TTL_CHECK_MS, QueryScene
 
 HOUR_MS = 3_600_000
@@ -57,7 +57,7 @@ class ClockScene(QueryScene):
         self.check_expiry()
 
     def warnings(self) -> list[str]:
-        found = find_problems(Survey([node.node.report() for node in self.nodes if node.is_alive]))
+        found = find_problems(HealthSurvey([node.node.report() for node in self.nodes if node.is_alive]))
         return [problem.kind for problem in found if problem.kind.startswith("clock_")]
 
     def refusal_of(self, statement: str) -> str:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.settings import Settings
 from tests.random_sql.weighted_oracle import Stretch, WeightedCall
 from tests.sim.cluster.moving_scene import MovingScene
@@ -64,7 +64,7 @@ class QueryScene(MovingScene):
 
     def problems(self) -> list[str]:
         """The kinds of the problems of continuous queries."""
-        found = find_problems(Survey([node.node.report() for node in self.nodes if node.is_alive]))
+        found = find_problems(HealthSurvey([node.node.report() for node in self.nodes if node.is_alive]))
         return [problem.kind for problem in found if problem.subject.startswith("query ")]
 
     def come_to_rest(self) -> None:

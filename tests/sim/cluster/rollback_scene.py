@@ -10,7 +10,7 @@ from itertools import count
 from random import Random
 
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from tests.sim.cluster.moving_scene import MINUTE_MS, MovingScene
 from tests.sim.cluster.world import Violated
 
@@ -108,7 +108,7 @@ class RollbackScene(MovingScene):
     def problems(self, user_sees=lambda database: True):
         """The messages of `status`, by kind."""
         reports = [node.node.report().seen(user_sees) for node in self.nodes if node.is_alive]
-        return {problem.kind: problem.message for problem in find_problems(Survey(reports))}
+        return {problem.kind: problem.message for problem in find_problems(HealthSurvey(reports))}
 
     def times(self, database, device, node):
         """The times of a device, or the error."""

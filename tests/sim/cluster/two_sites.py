@@ -14,7 +14,7 @@ from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.pipe.verification import Verification
 from iotdb_cluster.client.admin.health.checks import find_problems
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.connections import logins
 from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
@@ -71,7 +71,7 @@ class Site(QueryScene):
         return [loss for pipe in self.leader().node.cluster.state.pipes.outgoing for loss in pipe.losses]
 
     def problems(self):
-        found = find_problems(Survey([node.node.report() for node in self.nodes if node.is_alive]))
+        found = find_problems(HealthSurvey([node.node.report() for node in self.nodes if node.is_alive]))
         return [problem.kind for problem in found if problem.subject.startswith(("pipe ", "job "))]
 
     def disks(self):

@@ -6,7 +6,7 @@ import numpy as np
 
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.cluster.datagroup.compaction_timing import FOLD_DELAY_MS
 from tests.sim.cluster.clients import CLIENT_PORT
@@ -188,5 +188,5 @@ class Cluster(MovingScene):
 
     def faults(self):
         """What `status` reports as faults."""
-        problems = find_problems(Survey([node.node.report() for node in self.serving]))
+        problems = find_problems(HealthSurvey([node.node.report() for node in self.serving]))
         return [problem.message for problem in problems if problem.severity is Severity.FAULT]

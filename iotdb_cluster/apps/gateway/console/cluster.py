@@ -10,7 +10,7 @@ from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.health.checks import OUTAGES
 from iotdb_cluster.client.admin.health.problem import Problem
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.status import status_of
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import Report, group_name
@@ -54,7 +54,7 @@ def _state(problems: Sequence[Problem]) -> str:
     return "degraded" if problems else "healthy"
 
 
-def _members(survey: Survey) -> dict[str, Sequence[NodeId]]:
+def _members(survey: HealthSurvey) -> dict[str, Sequence[NodeId]]:
     """The members of each group, including those that do not respond, even if none of them does."""
     reports = survey.reports.values()
     recorded = {group_name(header): members for header, members in survey.newest.group_members.items()}

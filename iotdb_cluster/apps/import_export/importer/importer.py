@@ -39,7 +39,7 @@ from iotdb_cluster.apps.import_export.importer.sources.table import Table, Unrea
 from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
 from iotdb_cluster.apps.import_export.importer.stray_words import check_words
 from iotdb_cluster.apps.import_export.importer.summary import notes_on_repeats, summarise
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.table_parts import TablePart, TableSource
 from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
 from iotdb_cluster.apps.import_export.importer.unused_options import check_options
@@ -61,7 +61,7 @@ _MANY_REPEATS = 0.2
 class Plan:
     """One way to read all files, and what would come of it."""
 
-    surveys: Sequence[Survey]
+    surveys: Sequence[ImportProfile]
     line_surveys: Sequence[LineSurvey]
     sources: Sequence[Source]
     """The tables, and then the files of line protocol."""
@@ -336,9 +336,9 @@ class _Planner:
             raise ValueRefused(plan.types.problems[0])
 
 
-def _survey_of(reader: Reader, file: _File) -> Survey:
+def _survey_of(reader: Reader, file: _File) -> ImportProfile:
     measured = {column.place for column in reader.columns.measured}
-    return Survey(reader, [IdColumn(place) for place in file.possible_ids if place in measured])
+    return ImportProfile(reader, [IdColumn(place) for place in file.possible_ids if place in measured])
 
 
 def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:

@@ -12,7 +12,7 @@ from typing import IO
 from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates, account_of
 from iotdb_cluster.apps.import_export.importer.importer import ImportJob, Plan
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, printable
-from iotdb_cluster.apps.import_export.importer.parts import Expired, Part, Progress, Written, all_parts
+from iotdb_cluster.apps.import_export.importer.parts import Expired, Progress, SourcePart, Written, all_parts
 from iotdb_cluster.apps.import_export.importer.points import Points, last_points
 from iotdb_cluster.apps.import_export.importer.read_back import are_equal, read_back
 from iotdb_cluster.apps.import_export.importer.restored_keys import store_tag_keys
@@ -190,7 +190,7 @@ class _Loader:
                 self._refused_repeats += len(refused)
                 yield refused
 
-    def _confirm(self, part: Part) -> Written:
+    def _confirm(self, part: SourcePart) -> Written:
         """Write a part of an earlier run again, unless that would change nothing."""
         points = part.points()
         pairs = read_back(self._session, points, self._plan.names, _READ_BACK_FACTOR * len(points))

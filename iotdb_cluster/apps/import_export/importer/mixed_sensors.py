@@ -5,7 +5,7 @@ from itertools import pairwise
 
 from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn, is_sensor_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 
@@ -15,20 +15,20 @@ _ROWS_OF_TURN_MAX = 4
 """Sensors that report side by side change after a few rows. A shift or a state lasts longer."""
 
 
-def check_tags(surveys: Sequence[Survey], *, is_guessed: bool) -> None:
+def check_tags(surveys: Sequence[ImportProfile], *, is_guessed: bool) -> None:
     """Raise `ValueRefused` if rows with different tags would share a device, unless options have asked for that."""
     for survey in surveys:
         _check_tags(survey, is_guessed=is_guessed)
 
 
-def check_ids(surveys: Sequence[Survey], layouts: Sequence[Layout]) -> None:
+def check_ids(surveys: Sequence[ImportProfile], layouts: Sequence[Layout]) -> None:
     """Raise `ValueRefused` if a column is likely to name sensors, and add a note if that is only possible."""
     for survey, layout in zip(surveys, layouts, strict=False):
         for column in survey.id_columns:
             _check_ids(survey, column, layout)
 
 
-def _check_tags(survey: Survey, *, is_guessed: bool) -> None:
+def _check_tags(survey: ImportProfile, *, is_guessed: bool) -> None:
     """A path leaves out the empty cells, so the same name in two different columns gives the same device."""
     reader = survey.reader
     filled: dict[str, list[bool]] = {}
@@ -46,7 +46,7 @@ def _check_tags(survey: Survey, *, is_guessed: bool) -> None:
             )
 
 
-def _check_ids(survey: Survey, column: IdColumn, layout: Layout) -> None:
+def _check_ids(survey: ImportProfile, column: IdColumn, layout: Layout) -> None:
     if not column.repeats(survey.rows):
         return
     others = [each for each, found in survey.columns.items() if each.place != column.place and found.kinds.any()]
@@ -77,9 +77,9 @@ def _options_for(layout: Layout, *more: str) -> str:
     return " ".join(options)
 
 
-def note_on_interleaved(surveys: Sequence[Survey]) -> str:
+def note_on_interleaved(surveys: Sequence[ImportProfile]) -> str:
     """Warn of two files that have the same series at the same period, as the exports of two tags do. Empty for none."""
-    by_series: dict[frozenset[str], list[Survey]] = {}
+    by_series: dict[frozenset[str], list[ImportProfile]] = {}
     for survey in surveys:
         if len(survey.used_keys) == 1:
             key = survey.reader.keys[min(survey.used_keys)]

@@ -39,7 +39,7 @@ class Written:
     expired: Expired = field(default_factory=dict)
 
 
-class Part(Protocol):
+class SourcePart(Protocol):
     """Consecutive rows, whose values have the types of their series."""
 
     @property
@@ -61,11 +61,11 @@ class Source(Protocol):
     @property
     def size(self) -> int: ...
 
-    def parts(self, on_bad: BadRow) -> Iterator[Part]:
+    def parts(self, on_bad: BadRow) -> Iterator[SourcePart]:
         """Yield all rows in file order. Those that the plan has refused go to `on_bad`."""
 
 
-def all_parts(sources: Sequence[Source], on_bad: BadRow) -> Iterator[tuple[Part, int, int]]:
+def all_parts(sources: Sequence[Source], on_bad: BadRow) -> Iterator[tuple[SourcePart, int, int]]:
     """Yield the parts of several files, each with how much is read then and how much there is."""
     total = sum(source.size for source in sources)
     before = 0

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.errors import ValueRefused
@@ -35,7 +35,7 @@ _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "A
 """One zone for each common rule of setting the clocks back."""
 
 
-def check_times(survey: Survey, options: ImportOptions) -> None:
+def check_times(survey: ImportProfile, options: ImportOptions) -> None:
     """Raise `ValueRefused` if a guessed format gives implausible times."""
     reader, layout = survey.reader, survey.reader.layout
     # Files with whole paths come from a database like this one, where any number in its unit is a time.
@@ -86,7 +86,7 @@ def check_line_times(survey: LineSurvey, options: ImportOptions) -> None:
             )
 
 
-def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Sequence[str]) -> None:
+def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion: Sequence[str]) -> None:
     """Raise `ValueRefused` if rows overwrite each other with other values, however few they are.
 
     `suggestion` has the columns that would keep them apart.
@@ -135,7 +135,7 @@ def _advice_on_unit(present: Precision, finer: Precision) -> str:
     )
 
 
-def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Precision | None:
+def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -> Precision | None:
     """The coarsest unit in which the rows of the example have different times, if there is one."""
     times_ns: list[int] = []
     for reader in (survey.reader for survey in surveys):
@@ -160,7 +160,7 @@ def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Preci
     return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
 
 
-def _offset_before_gap(time_s: int, survey: Survey) -> str:
+def _offset_before_gap(time_s: int, survey: ImportProfile) -> str:
     """The offset of winter time, if the clocks were set forward in the hour before; otherwise empty."""
     if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
         return ""
@@ -169,7 +169,7 @@ def _offset_before_gap(time_s: int, survey: Survey) -> str:
     return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
 
 
-def _zone_that_repeats(time_s: int, survey: Survey) -> str:
+def _zone_that_repeats(time_s: int, survey: ImportProfile) -> str:
     """A zone in which this local time exists twice, if it does not in the zone of the import; otherwise empty."""
     if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
         return ""

@@ -10,7 +10,7 @@ from iotdb_cluster.apps.import_export.importer.layout import listed
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable
 from iotdb_cluster.apps.import_export.importer.sources.table import Table
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, TagKeys, key_conflicts
 from iotdb_cluster.errors import ValueRefused
@@ -27,13 +27,13 @@ def propose_tag_keys(table: Table, paths: CollectorPaths) -> list[PathKeys]:
     return owners
 
 
-def check_tag_keys(surveys: Sequence[Survey], paths: CollectorPaths) -> None:
+def check_tag_keys(surveys: Sequence[ImportProfile], paths: CollectorPaths) -> None:
     """Raise `ValueRefused` if a device would get other tags than its file says."""
     for survey in surveys:
         _check(survey, propose_tag_keys(survey.reader.table, paths))
 
 
-def store_tag_keys(surveys: Sequence[Survey], session: Session) -> None:
+def store_tag_keys(surveys: Sequence[ImportProfile], session: Session) -> None:
     """Claim the keys before any row is written. Raises `ValueRefused` if a collector has claimed others meanwhile."""
     owners: dict[PathKeys, list[tuple[str, ...]]] = {}
     for survey in surveys:
@@ -44,7 +44,7 @@ def store_tag_keys(surveys: Sequence[Survey], session: Session) -> None:
             _check(survey, [(path, owner) for path, keys in needed for owner in owners[path, keys]])
 
 
-def _check(survey: Survey, owners: Sequence[PathKeys]) -> None:
+def _check(survey: ImportProfile, owners: Sequence[PathKeys]) -> None:
     if conflicts := key_conflicts(_tag_keys_of(survey.reader.table), owners, _devices_of(survey)):
         first = conflicts[0]
         raise ValueRefused(
@@ -58,7 +58,7 @@ def _tag_keys_of(table: Table) -> list[PathKeys]:
     return sorted(table.footer.tag_keys) if isinstance(table, ParquetTable | PublishedTable) else []
 
 
-def _devices_of(survey: Survey) -> Iterable[str]:
+def _devices_of(survey: ImportProfile) -> Iterable[str]:
     if survey.reader.columns.devices:
         return (key.device for key in survey.reader.keys)
     return (column.device for column in survey.columns)

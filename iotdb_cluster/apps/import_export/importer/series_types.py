@@ -11,7 +11,7 @@ from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.layout import PLAIN, STORED_AS, TOOL, Layout, listed, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineField
 from iotdb_cluster.apps.import_export.importer.reader import Readings
-from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, Survey
+from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, ImportProfile
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
@@ -33,7 +33,7 @@ class SeriesTypes:
     """Sets the readings of all readers: the given type, or that of the existing series, or the detected one."""
 
     def __init__(
-        self, surveys: Sequence[Survey], fields: Sequence[LineField], layout: Layout, session: Session | None
+        self, surveys: Sequence[ImportProfile], fields: Sequence[LineField], layout: Layout, session: Session | None
     ) -> None:
         """`fields` are those of line protocol, and `layout` is that of the first file."""
         self.of_fields: dict[str, str] = {}
@@ -99,7 +99,7 @@ class SeriesTypes:
             )
         return "DOUBLE"
 
-    def _choose(self, survey: Survey) -> None:
+    def _choose(self, survey: ImportProfile) -> None:
         reader, layout = survey.reader, survey.reader.layout
         shown_marks = _marks_in(survey)
         reader.readings = {}
@@ -125,7 +125,7 @@ class SeriesTypes:
                 of_key.append(distinct.setdefault(reading, len(distinct)))
             reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies)
 
-    def _type_of(self, survey: Survey, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
+    def _type_of(self, survey: ImportProfile, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
         """The type of a series, empty if nothing shows it; and the remedy for a value that does not fit."""
         series = column.series_of(survey.reader.keys[key])
         given = given_type(survey, column, key)
@@ -183,7 +183,7 @@ class SeriesTypes:
         return mark
 
 
-def given_type(survey: Survey, column: ValueColumn, key: int) -> str:
+def given_type(survey: ImportProfile, column: ValueColumn, key: int) -> str:
     """The type that an option or the heading gives to a series; empty for none."""
     types, row = survey.reader.layout.types, survey.reader.keys[key]
     return types.get(column.series_of(row)) or types.get(name_of(row.measurement)) or column.given
@@ -206,7 +206,7 @@ def _is_narrower(name: str, other: str) -> bool:
     return name != other and bool(other) and _common_name(name, other) == other
 
 
-def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
+def _detected_types(survey: ImportProfile, column: ValueColumn) -> list[str]:
     """For each key, the narrowest type that holds its values; empty if it has none."""
     layout, of_key = survey.reader.layout, survey.kinds(column)
     if column.declared:
@@ -222,7 +222,7 @@ def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
     return names
 
 
-def _has_only_t_and_f(survey: Survey, column: ValueColumn) -> bool:
+def _has_only_t_and_f(survey: ImportProfile, column: ValueColumn) -> bool:
     """True for the booleans of PostgreSQL's CSV. Both letters must occur, because `t` alone may stand for tonnes."""
     layout = survey.reader.layout
     cells = survey.columns[column]
@@ -259,7 +259,7 @@ def unit_count(kinds: int) -> int:
     return (kinds // kind.NO_UNIT).bit_count()
 
 
-def _marks_in(survey: Survey) -> set[str]:
+def _marks_in(survey: ImportProfile) -> set[str]:
     """The decimal marks that the numbers of a file certainly have."""
     layout = survey.reader.layout
     all_kinds = {kinds for found in survey.columns.values() for kinds in np.unique(found.kinds).tolist()}

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
 from iotdb_cluster.apps.import_export.importer.series_types import paths_to_list
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.unit_names import are_different, are_same, bare_unit
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, RowsRefused, ValueRefused
@@ -38,7 +38,7 @@ class SeriesUnits:
         self._new: dict[str, str] = {}
         """By series: the units that the cluster lacks."""
 
-    def check(self, surveys: Sequence[Survey], layouts: Sequence[Layout]) -> None:
+    def check(self, surveys: Sequence[ImportProfile], layouts: Sequence[Layout]) -> None:
         """Compare the units of the files with each other, and with the stored ones. Raises `ValueRefused`."""
         stated = [
             (series, _Statement(unit, layout))
@@ -92,7 +92,7 @@ class SeriesUnits:
         return found
 
 
-def _units_of(survey: Survey) -> Iterator[tuple[str, str]]:
+def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
     """Each series of numbers with its unit: that in its cells, as in `20.5 °C`, or that in the row of units."""
     reader = survey.reader
     for column, found in survey.columns.items():

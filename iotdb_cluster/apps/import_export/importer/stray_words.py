@@ -10,7 +10,7 @@ from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, quoted, shown
 from iotdb_cluster.apps.import_export.importer.series_types import given_type, type_for
-from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, Survey
+from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, ImportProfile
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
 
@@ -47,7 +47,7 @@ class _Mixture:
         return has_few or self.value_count > self.string_count
 
 
-def check_words(surveys: Sequence[Survey], existing: Collection[str]) -> None:
+def check_words(surveys: Sequence[ImportProfile], existing: Collection[str]) -> None:
     """Raise `ValueRefused` if only a few words keep a new series without a given type from being one of numbers."""
     spoiled = [each for each in _mixtures(surveys, existing) if each.is_spoiled]
     if not spoiled:
@@ -65,7 +65,7 @@ def check_words(surveys: Sequence[Survey], existing: Collection[str]) -> None:
     )
 
 
-def _mixtures(surveys: Sequence[Survey], existing: Collection[str]) -> Collection[_Mixture]:
+def _mixtures(surveys: Sequence[ImportProfile], existing: Collection[str]) -> Collection[_Mixture]:
     mixtures: dict[str, _Mixture] = {}
     for survey in surveys:
         layout = survey.reader.layout
@@ -94,7 +94,7 @@ def _mixtures(surveys: Sequence[Survey], existing: Collection[str]) -> Collectio
     return mixtures.values()
 
 
-def _detected(survey: Survey) -> Iterator[tuple[ValueColumn, int, int]]:
+def _detected(survey: ImportProfile) -> Iterator[tuple[ValueColumn, int, int]]:
     """The column, the key and the kinds of each series whose type follows from its strings."""
     if survey.reader.layout.form == TOOL:
         return  # The tool marks strings by quotes, so they are meant as strings.

@@ -17,7 +17,7 @@ from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.reader import Reader
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
-from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.messages.wording import counted
@@ -28,7 +28,7 @@ PREVIEW_CHARACTERS = 200
 NOTE_ON_1970 = "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
 
 
-def summarise(survey: Survey) -> Layout:
+def summarise(survey: ImportProfile) -> Layout:
     """A copy of the reader's layout with everything filled in."""
     reader = survey.reader
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
@@ -82,7 +82,7 @@ def notes_on_repeats(repeats: Repeats, format_time: Callable[[int], str]) -> Ite
         yield f"repeated with the same value: {counted(repeats.points, 'point')}"
 
 
-def _notes(survey: Survey, column: ValueColumn, cases: set[tuple[Reading | None, int]]) -> Iterator[str]:
+def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading | None, int]]) -> Iterator[str]:
     """Say why a column has a type that its user may not expect. `cases` has the reading and the kinds of its series."""
     layout, found, name = survey.reader.layout, survey.columns[column], shown(column.heading)
     texts = [kinds for each, kinds in cases if each == Reading("TEXT") and not column.given and not column.declared]

@@ -41,7 +41,7 @@ class ColumnSurvey:
 
 
 @dataclass(slots=True)
-class Survey:
+class ImportProfile:
     reader: Reader
     id_columns: Sequence[IdColumn]
     columns: dict[ValueColumn, ColumnSurvey] = field(init=False)

@@ -24,7 +24,7 @@ TIME, DEVICE = "\0time", "\0device"
 
 @dataclass(frozen=True, slots=True)
 class TablePart:
-    """A `Part` of a table."""
+    """A `SourcePart` of a table."""
 
     reader: Reader
     rows: Rows

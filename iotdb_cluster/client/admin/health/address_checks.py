@@ -3,18 +3,18 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import Node
 
 
-def refused(survey: Survey) -> Iterator[Finding]:
+def refused(survey: HealthSurvey) -> Iterator[Finding]:
     """Such a node may look healthy, because its open connections go on. `node_silent` tells of one that is silent."""
     for report in survey.reports.values():
         if refusal := refusal_by_peers(survey, report.node):
             yield about_node(report.node, f"{refusal}.")
 
 
-def refusal_by_peers(survey: Survey, node: Node) -> str | None:
+def refusal_by_peers(survey: HealthSurvey, node: Node) -> str | None:
     """A predicate for the node, without the last full stop."""
     reasons = {
         peer: report.refused_members[node.identifier]
@@ -24,7 +24,7 @@ def refusal_by_peers(survey: Survey, node: Node) -> str | None:
     return f"is refused by {survey.addresses_of(reasons)}: {min(reasons.values())}" if reasons else None
 
 
-def cloned(survey: Survey) -> Iterator[Finding]:
+def cloned(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.members:
         sources = {report.clones.get(node.identifier, "") for report in survey.reports.values()} - {""}
         if sources:
@@ -36,7 +36,7 @@ def cloned(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def lookup_failing(survey: Survey) -> Iterator[Finding]:
+def lookup_failing(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.name_troubles:
             yield about_node(

@@ -5,7 +5,7 @@ To add one:
 1. If the reports lack the fact, add a field with a default in `types/status/report.py`, and fill it in
    `node/reports/reporting.py`.
    Nodes of earlier releases send no such field, so the default must not look like a problem.
-2. Write a function from a `Survey` to its findings, in the module of its subject, and enter it in `CHECKS`.
+2. Write a function from a `HealthSurvey` to its findings, in the module of its subject, and enter it in `CHECKS`.
 3. Add its row to the faults or the warnings in docs/problems.md.
 
 `status`, the console, the metrics and the alerts then show it.
@@ -36,13 +36,13 @@ from iotdb_cluster.client.admin.health import (
     zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 
 
 class Check(NamedTuple):
     kind: str
     severity: Severity
-    find: Callable[[Survey], Iterable[Finding]]
+    find: Callable[[HealthSurvey], Iterable[Finding]]
     is_outage: bool = False
     """Some series, or all, cannot be written."""
 
@@ -121,5 +121,5 @@ CHECKS = (
 OUTAGES = frozenset(check.kind for check in CHECKS if check.is_outage)
 
 
-def find_problems(survey: Survey) -> tuple[Problem, ...]:
+def find_problems(survey: HealthSurvey) -> tuple[Problem, ...]:
     return tuple(Problem(check.kind, check.severity, *finding) for check in CHECKS for finding in check.find(survey))

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 
 
-def jumped(survey: Survey) -> Iterator[Finding]:
+def jumped(survey: HealthSurvey) -> Iterator[Finding]:
     clock = survey.newest.clock
     # Each node knows only whether its own replicas have points at stake.
     if clock.ahead_ms <= 0 or not any(report.clock.has_unusual_jump for report in survey.reports.values()):
@@ -24,7 +24,7 @@ def jumped(survey: Survey) -> Iterator[Finding]:
     )
 
 
-def behind(survey: Survey) -> Iterator[Finding]:
+def behind(survey: HealthSurvey) -> Iterator[Finding]:
     clock = survey.newest.clock
     if clock.is_far_behind:
         yield about_cluster(

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted
 
@@ -13,7 +13,7 @@ WAY_OUT = (
 )
 
 
-def not_bootstrapped(survey: Survey) -> Iterator[Finding]:
+def not_bootstrapped(survey: HealthSurvey) -> Iterator[Finding]:
     if survey.awaits_bootstrap:
         own = address_text(survey.newest.node.meta_address)
         waits = "".join(f" {own} waits for {seed} ({why})." for seed, why in survey.newest.waits_for.items())
@@ -23,7 +23,7 @@ def not_bootstrapped(survey: Survey) -> Iterator[Finding]:
             yield about_cluster(f"The cluster is not bootstrapped yet; all seed nodes have to run for that.{waits}")
 
 
-def no_quorum(survey: Survey) -> Iterator[Finding]:
+def no_quorum(survey: HealthSurvey) -> Iterator[Finding]:
     if survey.awaits_bootstrap or not survey.lacks_quorum:
         return
     voters = survey.groups[None].voters
@@ -40,7 +40,7 @@ def no_quorum(survey: Survey) -> Iterator[Finding]:
     )
 
 
-def upgrade_incomplete(survey: Survey) -> Iterator[Finding]:
+def upgrade_incomplete(survey: HealthSurvey) -> Iterator[Finding]:
     if not survey.is_upgrading:
         return
     formats = {node: report.newest_format for node, report in survey.reports.items()}
@@ -50,7 +50,7 @@ def upgrade_incomplete(survey: Survey) -> Iterator[Finding]:
     yield about_cluster(f"The cluster has format {survey.format}, and the upgrade is not complete; {remedy}.")
 
 
-def unbalanced(survey: Survey) -> Iterator[Finding]:
+def unbalanced(survey: HealthSurvey) -> Iterator[Finding]:
     advice = [each.advice for each in survey.newest.databases.values() if each.advice]
     for text in advice:
         yield about_cluster(text)

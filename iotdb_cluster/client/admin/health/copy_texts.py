@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from math import ceil
 
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import Report, group_name
@@ -42,7 +42,7 @@ def incomplete_text(report: Report) -> str:
     )
 
 
-def progress_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
+def progress_text(survey: HealthSurvey, report: Report, group: GroupSurvey) -> str:
     name = group_name(group.header)
     view = group.views.get(report.node.identifier)
     if view is None:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.status.report import DiskReport
 
 HANGING_MS = 5_000
@@ -15,7 +15,7 @@ WELL_MS = 30_000
 _REMEDY = "Check the disk, and what else uses it, such as a backup or a RAID rebuild."
 
 
-def slow(survey: Survey) -> Iterator[Finding]:
+def slow(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         disk = report.disk
         if disk.running_sync_ms >= HANGING_MS:

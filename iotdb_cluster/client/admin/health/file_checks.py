@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 
 from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text, timestamp_text
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.damage import REWRITE_ADVICE, set_aside_advice, shell_word
 from iotdb_cluster.types.status.report import FailedJobReport, FailureCause, Report, UnavailableReport, group_name
 
 
-def damaged(survey: Survey) -> Iterator[Finding]:
+def damaged(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         for header in report.damaged_groups:
             if header in survey.groups and set(survey.groups[header].voters) - {node}:
@@ -28,7 +28,7 @@ def damaged(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _repair_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
+def _repair_text(survey: HealthSurvey, report: Report, group: GroupSurvey) -> str:
     copy = report.snapshot_of(group.header)
     if copy is not None and copy.lacks_room:
         return f"It {missing_room_text(report, [group])} to fetch the data from another replica. Make room on its disk"
@@ -44,7 +44,7 @@ def _repair_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
     return f"No other replica has served {times}. Queries of other times and all writes go on. {remedy}"
 
 
-def _unavailable_remedy(survey: Survey, unavailable: Sequence[UnavailableReport]) -> str:
+def _unavailable_remedy(survey: HealthSurvey, unavailable: Sequence[UnavailableReport]) -> str:
     if decayed := [each for each in unavailable if not each.is_invalid]:
         options = " ".join(f"--give-up {shell_word(each.path or 'FILE')}" for each in decayed)
         way_out = (
@@ -59,7 +59,7 @@ def _unavailable_remedy(survey: Survey, unavailable: Sequence[UnavailableReport]
     return f"The other replicas cannot vouch for these times either. If 'status' shows no other cause, {way_out}"
 
 
-def rewritten(survey: Survey) -> Iterator[Finding]:
+def rewritten(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if ages_ms := {file.path: file.rewritten_ms for file in report.start_files if file.rewritten_ms is not None}:
             yield about_node(
@@ -70,7 +70,7 @@ def rewritten(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def flush_failing(survey: Survey) -> Iterator[Finding]:
+def flush_failing(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         for job in report.failed_flushes:
             effect = (
@@ -84,7 +84,7 @@ def flush_failing(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def compaction_failing(survey: Survey) -> Iterator[Finding]:
+def compaction_failing(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         for job in report.failed_compactions:
             yield about_node(report.node, _compaction_text(job))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.copy_texts import incomplete_text, lacks_room, missing_room_text, progress_text
 from iotdb_cluster.client.admin.health.node_checks import regressed_groups
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 
@@ -13,7 +13,7 @@ PURGE_STUCK_MS = 60_000
 """A purge is one entry in the log of each group, whatever the size of the database."""
 
 
-def not_committing(survey: Survey) -> Iterator[Finding]:
+def not_committing(survey: HealthSurvey) -> Iterator[Finding]:
     if survey.lacks_quorum:
         return  # That problem has the same cause, and names the way out.
     for group in survey.needed_groups:
@@ -21,7 +21,7 @@ def not_committing(survey: Survey) -> Iterator[Finding]:
             yield about_group(group.header, f"commits nothing, so its series cannot be written. {_why(survey, group)}.")
 
 
-def _why(survey: Survey, group: GroupSurvey) -> str:
+def _why(survey: HealthSurvey, group: GroupSurvey) -> str:
     if survey.has_lost_majority(group):
         silent = [voter for voter in group.voters if voter not in survey.reports]
         return f"It has no leader, and no majority of its members responds. Start {survey.addresses_of(silent)}"
@@ -32,7 +32,7 @@ def _why(survey: Survey, group: GroupSurvey) -> str:
     )
 
 
-def purge_stuck(survey: Survey) -> Iterator[Finding]:
+def purge_stuck(survey: HealthSurvey) -> Iterator[Finding]:
     # Only the newest meta log counts. A node that lags still lists purges that are over.
     for header, waited_ms in sorted(survey.newest.purge_waits_ms.items()):
         if waited_ms >= PURGE_STUCK_MS and header in survey.groups:
@@ -45,7 +45,7 @@ def purge_stuck(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def leftover_kept(survey: Survey) -> Iterator[Finding]:
+def leftover_kept(survey: HealthSurvey) -> Iterator[Finding]:
     for header in sorted(survey.leftover_groups):
         yield about_group(
             header,
@@ -56,7 +56,7 @@ def leftover_kept(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def replica_disputed(survey: Survey) -> Iterator[Finding]:
+def replica_disputed(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.disputed_groups:
             yield about_node(
@@ -68,7 +68,7 @@ def replica_disputed(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def replica_behind(survey: Survey) -> Iterator[Finding]:
+def replica_behind(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         groups = _groups_behind(survey, node, by_move=False)
         if not groups or regressed_groups(survey, node):
@@ -89,7 +89,7 @@ def replica_behind(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def replica_copying(survey: Survey) -> Iterator[Finding]:
+def replica_copying(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         if groups := _groups_behind(survey, node, by_move=True):
             lags = "; ".join(progress_text(survey, report, group) for group in groups)
@@ -99,13 +99,13 @@ def replica_copying(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _groups_behind(survey: Survey, node: NodeId, *, by_move: bool) -> list[GroupSurvey]:
+def _groups_behind(survey: HealthSurvey, node: NodeId, *, by_move: bool) -> list[GroupSurvey]:
     """The groups in which a node is behind, either because of a move or for other reasons."""
     groups = [group for header, group in survey.groups.items() if (header, node) in survey.behind_s]
     return [group for group in groups if _is_behind_by_move(survey, group, node) == by_move]
 
 
-def _is_behind_by_move(survey: Survey, group: GroupSurvey, node: NodeId) -> bool:
+def _is_behind_by_move(survey: HealthSurvey, group: GroupSurvey, node: NodeId) -> bool:
     """A move waits only for a majority of its target. The other members stay behind until they have the files, too."""
     view = group.views.get(node)
     if group.header is None or view is None or view.leader is None or view.is_incomplete:

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.status.jobs import JobTrouble
 from iotdb_cluster.types.status.report import JobReport
 
 
-def silent(survey: Survey) -> Iterator[Finding]:
+def silent(survey: HealthSurvey) -> Iterator[Finding]:
     # Without a quorum no job can report, and that problem is listed already.
     for job in [] if survey.lacks_quorum else _having(JobTrouble.SILENT, survey):
         age = duration_text(job.report_age_s)
@@ -25,12 +25,12 @@ def silent(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def waiting(survey: Survey) -> Iterator[Finding]:
+def waiting(survey: HealthSurvey) -> Iterator[Finding]:
     for job in _having(JobTrouble.WAITING, survey):
         yield about_job(job, f"has been waiting for {duration_text(job.state_age_s)}: {_reason(job.reason)}.")
 
 
-def dropping(survey: Survey) -> Iterator[Finding]:
+def dropping(survey: HealthSurvey) -> Iterator[Finding]:
     for job in _having(JobTrouble.DROPPING, survey):
         yield about_job(
             job,
@@ -44,7 +44,7 @@ def about_job(job: JobReport, predicate: str) -> Finding:
     return Finding(f"job {job.kind} {job.name}", f"The {job.kind} job {job.name} {predicate}")
 
 
-def _having(trouble: JobTrouble, survey: Survey) -> list[JobReport]:
+def _having(trouble: JobTrouble, survey: HealthSurvey) -> list[JobReport]:
     return [job for job in survey.newest.jobs if trouble in job.troubles]
 
 

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.copy_texts import lacks_room, missing_room_text, progress_text
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 
 WITHOUT_ROOM = "see 'If a change runs out of room' in docs/nodes.md"
 
 
-def stuck(survey: Survey) -> Iterator[Finding]:
+def stuck(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         if groups := [group for group in _groups_that_await(survey, node) if lacks_room(report, group)]:
             names = ", ".join(group_name(group.header) for group in groups)
@@ -22,7 +22,7 @@ def stuck(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def waiting(survey: Survey) -> Iterator[Finding]:
+def waiting(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.members:
         report = survey.reports.get(node.identifier)
         groups = _groups_that_await(survey, node.identifier)
@@ -35,6 +35,6 @@ def waiting(survey: Survey) -> Iterator[Finding]:
             yield about_node(node, f"must catch up before the change of nodes or replicas ends: {'; '.join(reasons)}.")
 
 
-def _groups_that_await(survey: Survey, node: NodeId) -> list[GroupSurvey]:
+def _groups_that_await(survey: HealthSurvey, node: NodeId) -> list[GroupSurvey]:
     """The data groups with this learner. `node_joining_or_leaving` tells of a learner of the meta group."""
     return [group for group in survey.needed_groups if group.header is not None and node in group.learners]

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES
@@ -18,7 +18,7 @@ Links = Mapping[frozenset[NodeId], LinkReport]
 """Measurements by the two ends of their link."""
 
 
-def drops_packets(survey: Survey) -> Iterator[Finding]:
+def drops_packets(survey: HealthSurvey) -> Iterator[Finding]:
     for node, peers, link in _by_common_end(_dropping_links(survey)):
         yield _about_link(
             survey,
@@ -29,12 +29,12 @@ def drops_packets(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def has_dropping_link(survey: Survey, node: NodeId) -> bool:
+def has_dropping_link(survey: HealthSurvey, node: NodeId) -> bool:
     """Such a node may look silent or cut off, but this problem names the cause."""
     return any(node in ends for ends in _dropping_links(survey))
 
 
-def slow(survey: Survey) -> Iterator[Finding]:
+def slow(survey: HealthSurvey) -> Iterator[Finding]:
     timeout_ms = survey.newest.election_timeout_ms
     links = {ends: link for ends, link in _measurements(survey) if _is_narrow(link) or _is_long(link, timeout_ms)}
     for node, peers, link in _by_common_end(links):
@@ -68,7 +68,7 @@ def _is_long(link: LinkReport, election_timeout_ms: int) -> bool:
     return 0 < election_timeout_ms < ROUND_TRIPS_IN_ELECTION * link.round_trip_ms
 
 
-def _measurements(survey: Survey) -> Iterator[tuple[frozenset[NodeId], LinkReport]]:
+def _measurements(survey: HealthSurvey) -> Iterator[tuple[frozenset[NodeId], LinkReport]]:
     members = {member.identifier for member in survey.members}
     for node, report in survey.reports.items():
         for peer, link in report.links.items():
@@ -76,7 +76,7 @@ def _measurements(survey: Survey) -> Iterator[tuple[frozenset[NodeId], LinkRepor
                 yield frozenset((node, peer)), link
 
 
-def _dropping_links(survey: Survey) -> Links:
+def _dropping_links(survey: HealthSurvey) -> Links:
     return {ends: link for ends, link in _measurements(survey) if link.lost_large_probes}
 
 
@@ -90,5 +90,5 @@ def _by_common_end(links: Links) -> Iterator[tuple[NodeId, list[NodeId], LinkRep
         left = {ends: link for ends, link in left.items() if node not in ends}
 
 
-def _about_link(survey: Survey, node: NodeId, text: str) -> Finding:
+def _about_link(survey: HealthSurvey, node: NodeId, text: str) -> Finding:
     return about_node(next(member for member in survey.members if member.identifier == node), text)

@@ -1,6 +1,6 @@
 """What to do about a node that is lost for good. The advice is never a command that the cluster would refuse."""
 
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
 from iotdb_cluster.storage.slots.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
@@ -9,7 +9,7 @@ from iotdb_cluster.types.status.report import group_name
 _WITH_SYSTEMD = "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md in place of 'replace'"
 
 
-def remedy_for_loss(survey: Survey, node: Node) -> str:
+def remedy_for_loss(survey: HealthSurvey, node: Node) -> str:
     """Sentences without the last full stop."""
     is_replaced = survey.answer_at(node) is not None
     situation = "A new member has its address" if is_replaced else "Start it again, or check the network"
@@ -36,15 +36,15 @@ def remedy_for_loss(survey: Survey, node: Node) -> str:
     return f"{situation}. If it is lost for good, run '{removal}'"
 
 
-def _is_on_ring(survey: Survey, node: NodeId) -> bool:
+def _is_on_ring(survey: HealthSurvey, node: NodeId) -> bool:
     return survey.state_of(node) == "voter"
 
 
-def _staying(survey: Survey) -> list[NodeId]:
+def _staying(survey: HealthSurvey) -> list[NodeId]:
     return [member.identifier for member in survey.members if _is_on_ring(survey, member.identifier)]
 
 
-def group_without_majority(survey: Survey, node: NodeId) -> str | None:
+def group_without_majority(survey: HealthSurvey, node: NodeId) -> str | None:
     """A group that needs a majority for the removal, and lacks it. The leader's rule is in `metagroup.majorities`."""
     others = [each for each in _staying(survey) if each != node]
     replica_num = survey.newest.replica_num or 1

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from iotdb_cluster.client.admin.health.learner_checks import WITHOUT_ROOM
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import MoveReport, group_name
 
@@ -17,7 +17,7 @@ _EFFECTS = {
 }
 
 
-def stuck(survey: Survey) -> Iterator[Finding]:
+def stuck(survey: HealthSurvey) -> Iterator[Finding]:
     for move in survey.newest.moves:
         views = {
             node: view for node, report in survey.reports.items() for view in report.moves if view.number == move.number
@@ -33,14 +33,14 @@ def stuck(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _waits_for_memory(survey: Survey, move: MoveReport) -> bool:
+def _waits_for_memory(survey: HealthSurvey, move: MoveReport) -> bool:
     """`series_do_not_fit` tells of that. A fault would hold up the restart that ends the wait."""
     gaining = set(_voters(survey, move.target)) - set(_voters(survey, move.source))
     is_short = any(report.needed_series_bytes for node, report in survey.reports.items() if node in gaining)
     return is_short and move.state == "copying"
 
 
-def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:
+def _may_progress_unseen(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:
     """Nodes of 0.3 and earlier show that they copy, but not that they prepare the files of a source."""
     older = [node for node, view in views.items() if view.idle_ms is None]
     if any(each.bytes_per_second for node in older for each in survey.reports[node].moves):
@@ -49,7 +49,7 @@ def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId
     return move.state == "copying" and not is_offered and any(node in _voters(survey, move.source) for node in older)
 
 
-def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:
+def _why(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:
     effect = _EFFECTS.get(move.state, "")
     if full := [node for node, view in views.items() if view.lacks_room]:
         disks = survey.addresses_of(full)
@@ -65,5 +65,5 @@ def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -
     )
 
 
-def _voters(survey: Survey, header: NodeId) -> tuple[NodeId, ...]:
+def _voters(survey: HealthSurvey, header: NodeId) -> tuple[NodeId, ...]:
     return survey.groups[header].voters if header in survey.groups else ()

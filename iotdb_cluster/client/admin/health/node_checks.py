@@ -6,7 +6,7 @@ from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
@@ -22,7 +22,7 @@ _UNLESS_RESCUED = "But if that cluster was restored from the data of this one, s
 """A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members."""
 
 
-def silent(survey: Survey) -> Iterator[Finding]:
+def silent(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
         # These have a kind of their own, because starting them again does not help.
         if _stranger_at(survey, node) or _other_cluster_at(survey, node) or _is_unfit(survey, node.identifier):
@@ -34,7 +34,7 @@ def silent(survey: Survey) -> Iterator[Finding]:
         yield about_node(node, f"does not respond{heard}. {_remedy_for_silence(survey, node)}.")
 
 
-def _remedy_for_silence(survey: Survey, node: Node) -> str:
+def _remedy_for_silence(survey: HealthSurvey, node: Node) -> str:
     if refusal := survey.refusals.get(node.meta_address):
         return f"The request has failed: {refusal}"
     if survey.state_of(node.identifier) == "leaving":
@@ -44,7 +44,7 @@ def _remedy_for_silence(survey: Survey, node: Node) -> str:
     return remedy_for_loss(survey, node)
 
 
-def of_other_cluster(survey: Survey) -> Iterator[Finding]:
+def of_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
         stranger = _stranger_at(survey, node)
         if stranger is not None and stranger.cluster_id is not None:
@@ -63,7 +63,7 @@ def of_other_cluster(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _other_cluster_at(survey: Survey, member: Node) -> str | None:
+def _other_cluster_at(survey: HealthSurvey, member: Node) -> str | None:
     """The other cluster that a node has heard at the address of a member, unless something responds there now."""
     if survey.answer_at(member) is not None:
         return None
@@ -71,7 +71,7 @@ def _other_cluster_at(survey: Survey, member: Node) -> str | None:
     return next(filter(None, heard), None)
 
 
-def called_by_other_cluster(survey: Survey) -> Iterator[Finding]:
+def called_by_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
     """The other side of `of_other_cluster`. Without it, a second cluster would look healthy to its own clients."""
     for report in survey.reports.values():
         if report.called_by:
@@ -85,7 +85,7 @@ def called_by_other_cluster(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def emptied(survey: Survey) -> Iterator[Finding]:
+def emptied(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.silent:
         stranger = _stranger_at(survey, node)
         if stranger is None or stranger.cluster_id is not None:
@@ -100,7 +100,7 @@ def emptied(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _stranger_at(survey: Survey, member: Node) -> Report | None:
+def _stranger_at(survey: HealthSurvey, member: Node) -> Report | None:
     """The report of a node that runs at the address of a member, but has never been in this cluster."""
     answer = survey.answer_at(member)
     if answer is None or answer.node.identifier in survey.reports or answer.cluster_id == survey.newest.cluster_id:
@@ -108,7 +108,7 @@ def _stranger_at(survey: Survey, member: Node) -> Report | None:
     return answer
 
 
-def regressed(survey: Survey) -> Iterator[Finding]:
+def regressed(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.members:
         if groups := regressed_groups(survey, node.identifier):
             yield about_node(
@@ -119,7 +119,7 @@ def regressed(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def diverged(survey: Survey) -> Iterator[Finding]:
+def diverged(survey: HealthSurvey) -> Iterator[Finding]:
     for node in survey.members:
         if groups := _diverged_groups(survey, node.identifier):
             yield about_node(
@@ -131,7 +131,7 @@ def diverged(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _diverged_groups(survey: Survey, node: NodeId) -> list[str]:
+def _diverged_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
     return [
         group_name(header)
         for header, group in survey.groups.items()
@@ -139,11 +139,11 @@ def _diverged_groups(survey: Survey, node: NodeId) -> list[str]:
     ]
 
 
-def _is_unfit(survey: Survey, node: NodeId) -> bool:
+def _is_unfit(survey: HealthSurvey, node: NodeId) -> bool:
     return bool(regressed_groups(survey, node) or _diverged_groups(survey, node))
 
 
-def regressed_groups(survey: Survey, node: NodeId) -> list[str]:
+def regressed_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
     """The names of the groups whose leader has found that this node lost acknowledged entries."""
     return [
         group_name(header)
@@ -152,7 +152,7 @@ def regressed_groups(survey: Survey, node: NodeId) -> list[str]:
     ]
 
 
-def format_conflict(survey: Survey) -> Iterator[Finding]:
+def format_conflict(survey: HealthSurvey) -> Iterator[Finding]:
     # A second cluster may have a newer format. An upgrade would be the wrong remedy for that.
     strangers = {address_text(node.meta_address) for node in survey.silent if _stranger_at(survey, node) is not None}
     for address, reason in sorted(survey.format_conflicts.items()):
@@ -160,7 +160,7 @@ def format_conflict(survey: Survey) -> Iterator[Finding]:
             yield Finding(f"node {address}", f"{address} is refused: {reason}")
 
 
-def partly_cut_off(survey: Survey) -> Iterator[Finding]:
+def partly_cut_off(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.cut_off_from and not has_dropping_link(survey, report.node.identifier):
             yield about_node(
@@ -173,7 +173,7 @@ def partly_cut_off(survey: Survey) -> Iterator[Finding]:
 # -- members that come and go
 
 
-def starting(survey: Survey) -> Iterator[Finding]:
+def starting(survey: HealthSurvey) -> Iterator[Finding]:
     if survey.awaits_bootstrap or survey.lacks_quorum:
         return
     for node, report in survey.reports.items():
@@ -181,13 +181,13 @@ def starting(survey: Survey) -> Iterator[Finding]:
             yield about_node(report.node, "has started, but has not met its cluster yet. Wait, or look at its log.")
 
 
-def stopping(survey: Survey) -> Iterator[Finding]:
+def stopping(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.is_stopping:
             yield about_node(report.node, "is stopping. Start it again when it has exited.")
 
 
-def replacement_unconfirmed(survey: Survey) -> Iterator[Finding]:
+def replacement_unconfirmed(survey: HealthSurvey) -> Iterator[Finding]:
     for replacement in survey.newest.unconfirmed_replacements:
         yield about_cluster(
             f"The node at {replacement.address} started with an empty directory at {utc_text(replacement.time_ms)}, "
@@ -197,7 +197,7 @@ def replacement_unconfirmed(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def joining_or_leaving(survey: Survey) -> Iterator[Finding]:
+def joining_or_leaving(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         if (state := survey.state_of(node)) != "voter":
             change = "removed" if state == "leaving" else "added"
@@ -205,7 +205,7 @@ def joining_or_leaving(survey: Survey) -> Iterator[Finding]:
             yield about_node(report.node, f"is being {change}, and has no vote. {advice}")
 
 
-def _before_joining(survey: Survey, node: NodeId) -> str:
+def _before_joining(survey: HealthSurvey, node: NodeId) -> str:
     if survey.state_of(node) == "leaving":
         return ""
     if change := survey.newest.change:
@@ -213,7 +213,7 @@ def _before_joining(survey: Survey, node: NodeId) -> str:
     return " It catches up with the meta group."
 
 
-def _awaited(survey: Survey) -> str:
+def _awaited(survey: HealthSurvey) -> str:
     """A change of members waits for every node that is to join a group, so any silent member can hold it up."""
     silent = [node.identifier for node in survey.silent if survey.state_of(node.identifier) != "leaving"]
     if not silent:
@@ -231,7 +231,7 @@ _PROCESSES = {
 """By the name in a report: the name for people, what the process serves, and the usual cause of failed starts."""
 
 
-def overloaded(survey: Survey) -> Iterator[Finding]:
+def overloaded(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.overload_refusals:
             yield about_node(
@@ -241,7 +241,7 @@ def overloaded(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def process_failing(survey: Survey) -> Iterator[Finding]:
+def process_failing(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         for each in report.failing_processes:
             name, service, usual_cause = _PROCESSES.get(each.name, (f"a process {each.name}", "its port", ""))
@@ -262,14 +262,14 @@ def process_failing(survey: Survey) -> Iterator[Finding]:
 _RENEW = "Renew it with 'iotdb-cluster cert'; the node needs no restart."
 
 
-def certificate_expired(survey: Survey) -> Iterator[Finding]:
+def certificate_expired(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if (days := report.certificate_days) is not None and days <= 0:
             age = duration_text(abs(days) * 86_400)
             yield about_node(report.node, f"has a certificate that expired {age} ago, so connections fail. {_RENEW}")
 
 
-def certificate_expiring(survey: Survey) -> Iterator[Finding]:
+def certificate_expiring(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if (days := report.certificate_days) is not None and days > 0 and (days < RENEW_DAYS or report.is_renewal_due):
             left = f"{days:.0f} days" if days >= 2 else duration_text(days * 86_400)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import PipeReport
@@ -12,7 +12,7 @@ LAG_MAX_S = 600
 """A pipe lags if it is behind by so much more than two of its intervals."""
 
 
-def lagging(survey: Survey) -> Iterator[Finding]:
+def lagging(survey: HealthSurvey) -> Iterator[Finding]:
     for pipe in survey.newest.pipes:
         if pipe.lag_s > LAG_MAX_S + 2 * pipe.interval_s:
             held = " Expired points wait for it, until a disk gets low." if pipe.holds_expiry else ""
@@ -23,7 +23,7 @@ def lagging(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def failing(survey: Survey) -> Iterator[Finding]:
+def failing(survey: HealthSurvey) -> Iterator[Finding]:
     for pipe in survey.newest.pipes:
         if pipe.leaves_out:
             yield _about(
@@ -35,7 +35,7 @@ def failing(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def sender_outdated(survey: Survey) -> Iterator[Finding]:
+def sender_outdated(survey: HealthSurvey) -> Iterator[Finding]:
     names = {name for report in survey.reports.values() for name in report.old_senders}
     for pipe in survey.newest.pipes:
         if pipe.name in names and not pipe.is_incoming:
@@ -46,7 +46,7 @@ def sender_outdated(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def points_lost(survey: Survey) -> Iterator[Finding]:
+def points_lost(survey: HealthSurvey) -> Iterator[Finding]:
     for pipe in survey.newest.pipes:
         if pipe.losses:
             example = f": {pipe.first_loss}" if pipe.first_loss else ""

@@ -9,7 +9,7 @@ import threading
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 PATIENCE_S = 5.0
@@ -42,7 +42,7 @@ class ProgressWatch:
         self.has_doubts = False
         """True if only a later survey can tell whether some group or voter works."""
 
-    def note(self, survey: Survey, now_s: float) -> Survey:
+    def note(self, survey: HealthSurvey, now_s: float) -> HealthSurvey:
         """Return the survey with the groups and voters that have missed their goals."""
         longest_election_ms = max((each.election_timeout_ms for each in survey.reports.values()), default=0)
         patience_s = max(PATIENCE_S, ELECTIONS * longest_election_ms / 1000)
@@ -65,7 +65,7 @@ class ProgressWatch:
         }
         return replace(survey, stalled_s=stalled_s, behind_s=behind_s)
 
-    def _goals_of(self, survey: Survey, group: GroupSurvey, now_s: float) -> dict[_Key, _Goal]:
+    def _goals_of(self, survey: HealthSurvey, group: GroupSurvey, now_s: float) -> dict[_Key, _Goal]:
         commit, key = group.commit, _Key(survey.newest.cluster_id, group.header, None)
         # An idle group owes nothing. Any other must commit one more entry; a new leader does that, too.
         is_idle = group.is_led and not group.uncommitted

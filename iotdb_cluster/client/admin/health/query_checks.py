@@ -3,21 +3,21 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_query, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.messages.wording import counted
 
 BUSY_MAX_S = 600
 """A query lags if it has had due work for so long without catching up."""
 
 
-def failing(survey: Survey) -> Iterator[Finding]:
+def failing(survey: HealthSurvey) -> Iterator[Finding]:
     for query in survey.newest.continuous_queries:
         if query.is_failing:
             reason = query.error.rstrip(".") or "SHOW CONTINUOUS QUERIES has the reason"
             yield about_query(query.name, f"does not compute all its results: {reason}.")
 
 
-def lagging(survey: Survey) -> Iterator[Finding]:
+def lagging(survey: HealthSurvey) -> Iterator[Finding]:
     for query in survey.newest.continuous_queries:
         if query.busy_s > BUSY_MAX_S and not query.is_failing:
             yield about_query(
@@ -27,7 +27,7 @@ def lagging(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def expiry_waiting(survey: Survey) -> Iterator[Finding]:
+def expiry_waiting(survey: HealthSurvey) -> Iterator[Finding]:
     for query in survey.newest.continuous_queries:
         if query.expiry_wait_s is not None:
             yield about_query(
@@ -38,7 +38,7 @@ def expiry_waiting(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def results_lost(survey: Survey) -> Iterator[Finding]:
+def results_lost(survey: HealthSurvey) -> Iterator[Finding]:
     for query in survey.newest.continuous_queries:
         if query.losses:
             example = f": {query.first_loss}" if query.first_loss else ""

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, timestamp_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.disputes import UNDECIDED_DIRECTORY
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import DifferenceReport, Report
 
 
-def replicas_differ(survey: Survey) -> Iterator[Finding]:
+def replicas_differ(survey: HealthSurvey) -> Iterator[Finding]:
     found: dict[tuple[NodeId, str], list[tuple[Report, DifferenceReport]]] = {}
     for report in survey.reports.values():
         for difference in report.differences:
@@ -25,7 +25,7 @@ def replicas_differ(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def dispute_undecided(survey: Survey) -> Iterator[Finding]:
+def dispute_undecided(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.undecided_disputes:
             yield about_node(
@@ -37,7 +37,7 @@ def dispute_undecided(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _sides(survey: Survey, reported: Sequence[tuple[Report, DifferenceReport]]) -> str:
+def _sides(survey: HealthSurvey, reported: Sequence[tuple[Report, DifferenceReport]]) -> str:
     outvoted = sorted({report.node.identifier for report, difference in reported if difference.is_outvoted})
     if outvoted:
         return f"A majority disagrees with {survey.addresses_of(outvoted)}, so nobody copies these points from there."
@@ -45,7 +45,7 @@ def _sides(survey: Survey, reported: Sequence[tuple[Report, DifferenceReport]]) 
     return f"The nodes {survey.addresses_of(sorted(nodes))} have found no majority for one side."
 
 
-def _remedy(survey: Survey) -> str:
+def _remedy(survey: HealthSurvey) -> str:
     run = "Run" if supports(survey.format, Feature.DISPUTE_VERDICTS) else "Finish the upgrade, and run"
     return (
         f"{run} 'iotdb-cluster resolve', which shows the values that differ. "

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_group
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.identity import address_text
 
 
-def start_waiting(survey: Survey) -> Iterator[Finding]:
+def start_waiting(survey: HealthSurvey) -> Iterator[Finding]:
     # A node knows no members until the meta group has a leader, so `survey.reports` may lack the others.
     awaited = {node for report in survey.answers for node in report.awaited_nodes}
     silent = awaited - {report.node for report in survey.answers}
@@ -20,7 +20,7 @@ def start_waiting(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def groups_disagree(survey: Survey) -> Iterator[Finding]:
+def groups_disagree(survey: HealthSurvey) -> Iterator[Finding]:
     for header in sorted({header for report in survey.reports.values() for header in report.disagreeing_groups}):
         yield about_group(
             header,
@@ -31,7 +31,7 @@ def groups_disagree(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def database_unknown(survey: Survey) -> Iterator[Finding]:
+def database_unknown(survey: HealthSurvey) -> Iterator[Finding]:
     cause = (
         "that the cluster does not know, probably since the nodes were put back to VM snapshots. It was created or "
         "dropped between the snapshots, and its name cannot be used"

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
 
@@ -21,13 +21,13 @@ _REMEDY = (
 )
 
 
-def at_limit(survey: Survey) -> Iterator[Finding]:
+def at_limit(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if _share(report.series) >= _FULL_SHARE:
             yield about_node(report.node, f"takes no new series, and neither do its groups: {_use(report.series)}")
 
 
-def near_limit(survey: Survey) -> Iterator[Finding]:
+def near_limit(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if _WARNING_SHARE <= _share(report.series) < _FULL_SHARE:
             yield about_node(
@@ -35,7 +35,7 @@ def near_limit(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def change_waits(survey: Survey) -> Iterator[Finding]:
+def change_waits(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.needed_series_bytes:
             yield about_node(

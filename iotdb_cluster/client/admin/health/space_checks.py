@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.disk import DirectorySize, Wait, WaitingSpace
 from iotdb_cluster.types.disk_floors import DiskFloors
 from iotdb_cluster.types.helpers.sizes import MIB, size_text
@@ -18,13 +18,13 @@ _NOTABLE_DELAY_MS = 3_600_000
 """If expiry is less far behind the clock, a TTL frees about as much as its author expects."""
 
 
-def full(survey: Survey) -> Iterator[Finding]:
+def full(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.is_disk_full:
             yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report, survey)}")
 
 
-def low(survey: Survey) -> Iterator[Finding]:
+def low(survey: HealthSurvey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if not report.is_disk_full and report.disk_free_bytes < DiskFloors.of(report.disk_reserve_bytes).low_bytes:
             yield about_node(
@@ -32,7 +32,7 @@ def low(survey: Survey) -> Iterator[Finding]:
             )
 
 
-def _room(report: Report, survey: Survey) -> str:
+def _room(report: Report, survey: HealthSurvey) -> str:
     ballast = f" ({report.ballast_bytes // MIB} MB of them in its ballast file)" if report.ballast_bytes else ""
     free = f"{report.disk_free_bytes // MIB} MB are free{ballast}"
     sentences = [f"{free}, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}."]

@@ -58,7 +58,7 @@ class GroupSurvey:
 
 
 @dataclass(frozen=True)
-class Survey:
+class HealthSurvey:
     """The first of the `answers` that knows its cluster decides which cluster is meant.
 
     One survey cannot tell an election from an outage, or a busy replica from one that is behind. `ProgressWatch`
@@ -183,15 +183,15 @@ class Survey:
 
 
 def take_survey(
-    first: Report, addresses: Callable[[Survey], Iterable[Address]], ask: Callable[[Address], Report | None]
-) -> Survey:
+    first: Report, addresses: Callable[[HealthSurvey], Iterable[Address]], ask: Callable[[Address], Report | None]
+) -> HealthSurvey:
     """Ask the other members of the cluster of `first`. `addresses` says where the silent ones of a survey may be.
 
     An answer may name further members or addresses, so this goes on until there is nobody left to ask.
     """
-    survey, asked = Survey([first]), set[Address]()
+    survey, asked = HealthSurvey([first]), set[Address]()
     while survey.silent and (new := [address for address in dict.fromkeys(addresses(survey)) if address not in asked]):
         asked.update(new)
         with ThreadPoolExecutor(max_workers=ASKED_AT_ONCE) as pool:
-            survey = Survey([*survey.answers, *filter(None, pool.map(ask, new))])
+            survey = HealthSurvey([*survey.answers, *filter(None, pool.map(ask, new))])
     return survey

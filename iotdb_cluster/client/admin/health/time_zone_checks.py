@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.zone_rules import UPDATE_ADVICE
 
 
-def rules_outdated(survey: Survey) -> Iterator[Finding]:
+def rules_outdated(survey: HealthSurvey) -> Iterator[Finding]:
     """A node is at fault if one with a later version has other rules for a zone that both have used."""
     for report in survey.reports.values():
         newer = [other for other in survey.reports.values() if other.time_zone_version > report.time_zone_version]

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import TO_ACCEPT, ZonePlan, any_of, named_zone, zone_list, zones_in
 from iotdb_cluster.storage.slots.zones import vital_zones
 from iotdb_cluster.types.formats import Feature, supports
@@ -14,12 +14,12 @@ DATABASES_NAMED = 5
 ZonesByGroup = Mapping[NodeId | None, list[str]]
 
 
-def survives_zone_loss(survey: Survey) -> bool | None:
+def survives_zone_loss(survey: HealthSurvey) -> bool | None:
     """True if every group keeps a majority without any one zone. None while the cluster is not known."""
     return None if survey.newest.blind else not _vital(_member_zones(survey))
 
 
-def verdict(survey: Survey) -> str | None:
+def verdict(survey: HealthSurvey) -> str | None:
     """One line for `status` and the console. None while the cluster is not known."""
     zones, vital = sorted(set(zones_in(survey).values())), _vital(_member_zones(survey))
     if survey.newest.blind:
@@ -32,7 +32,7 @@ def verdict(survey: Survey) -> str | None:
     return f"the cluster survives the loss of any one of its {zone_list(zones)}{condition}"
 
 
-def holds_all_replicas(survey: Survey) -> Iterator[Finding]:
+def holds_all_replicas(survey: HealthSurvey) -> Iterator[Finding]:
     if sole := _sole(survey):
         yield about_cluster(
             f"All replicas of {_data_in(survey, sole)} are in one zone. If {any_of(_all(sole))} is lost for good, "
@@ -40,7 +40,7 @@ def holds_all_replicas(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def holds_majority(survey: Survey) -> Iterator[Finding]:
+def holds_majority(survey: HealthSurvey) -> Iterator[Finding]:
     vital = _vital(_member_zones(survey))
     # With all replicas in one zone, that problem has the same remedy.
     if vital and _has_several_zones(survey) and not _sole(survey):
@@ -50,7 +50,7 @@ def holds_majority(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def missing(survey: Survey) -> Iterator[Finding]:
+def missing(survey: HealthSurvey) -> Iterator[Finding]:
     # Before format 6, nobody knows the zone of a node that is silent or has an earlier release.
     if survey.newest.blind or not supports(survey.format, Feature.ZONES):
         return
@@ -62,12 +62,12 @@ def missing(survey: Survey) -> Iterator[Finding]:
         )
 
 
-def _has_several_zones(survey: Survey) -> bool:
+def _has_several_zones(survey: HealthSurvey) -> bool:
     """A cluster in one zone gets no warning. Otherwise every single node would have one for ever."""
     return not survey.newest.blind and len(set(zones_in(survey).values())) > 1
 
 
-def _member_zones(survey: Survey) -> ZonesByGroup:
+def _member_zones(survey: HealthSurvey) -> ZonesByGroup:
     """The zones of the voters of each group, by header. A voter that was removed meanwhile is left out."""
     zones = zones_in(survey)
     return {group.header: [zones[node] for node in group.voters if node in zones] for group in survey.needed_groups}
@@ -77,7 +77,7 @@ def _vital(groups: ZonesByGroup) -> ZonesByGroup:
     return {header: vital for header, members in groups.items() if (vital := vital_zones(members))}
 
 
-def _sole(survey: Survey) -> ZonesByGroup:
+def _sole(survey: HealthSurvey) -> ZonesByGroup:
     """The data groups whose members are all in one zone, with that zone."""
     groups = _member_zones(survey) if _has_several_zones(survey) else {}
     return {header: members[:1] for header, members in groups.items() if header is not None and len(set(members)) == 1}
@@ -87,7 +87,7 @@ def _all(groups: ZonesByGroup) -> set[str]:
     return {zone for zones in groups.values() for zone in zones}
 
 
-def _data_in(survey: Survey, groups: ZonesByGroup) -> str:
+def _data_in(survey: HealthSurvey, groups: ZonesByGroup) -> str:
     """Count the data groups, and name their databases as far as the reader may see them."""
     paths = sorted(path for path, each in survey.newest.databases.items() if groups.keys() & each.region_bytes.keys())
     more = f" and {len(paths) - DATABASES_NAMED} more" if len(paths) > DATABASES_NAMED else ""
@@ -95,7 +95,7 @@ def _data_in(survey: Survey, groups: ZonesByGroup) -> str:
     return f"{len(groups)} of {len(survey.needed_groups) - 1} data groups{named}"
 
 
-def _remedy(survey: Survey) -> str:
+def _remedy(survey: HealthSurvey) -> str:
     plan = ZonePlan.of_cluster(survey)
     if plan.is_safe or len(plan.zones) == 1:
         if replaced := [node for node in sorted(survey.newest.successors) if survey.state_of(node) != "leaving"]:

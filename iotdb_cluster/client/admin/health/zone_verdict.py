@@ -6,7 +6,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.storage.slots.zones import (
     LEAST_REPLICAS,
     Place,
@@ -29,13 +29,13 @@ OTHER_REPLICAS = (3, 5)
 TO_ACCEPT = "To accept the risk instead, give all nodes the same zone."
 
 
-def named_zone(survey: Survey, node: NodeId) -> str:
+def named_zone(survey: HealthSurvey, node: NodeId) -> str:
     """The setting `zone` of a member. The node itself knows it best: the meta log has it only from format 6 on."""
     own = survey.reports[node].zone if node in survey.reports else None
     return survey.newest.zones.get(node, "") if own is None else own
 
 
-def zones_in(survey: Survey) -> dict[NodeId, str]:
+def zones_in(survey: HealthSurvey) -> dict[NodeId, str]:
     """The zone of each member."""
     return {node.identifier: zone_of(named_zone(survey, node.identifier), node.ip) for node in survey.members}
 
@@ -49,7 +49,7 @@ class ZonePlan:
     replica_num: int
 
     @classmethod
-    def of_cluster(cls, survey: Survey) -> "ZonePlan":
+    def of_cluster(cls, survey: HealthSurvey) -> "ZonePlan":
         staying = [
             Place(node, zone)
             for node, zone in zones_in(survey).items()
@@ -135,7 +135,7 @@ def _moves(addresses: Sequence[str]) -> str:
     )
 
 
-def is_worth_replacing(survey: Survey, node: Node) -> bool:
+def is_worth_replacing(survey: HealthSurvey, node: Node) -> bool:
     """True if the cluster survives the loss of a zone with this node, but not after its removal."""
     plan = ZonePlan.of_cluster(survey)
     return plan.is_safe and not plan.without([node.identifier]).is_safe

@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from iotdb_cluster.server.requests.continuous.parts import PART_SERIES, RULES, kind_of_series
-from iotdb_cluster.server.requests.into.select_into import PAGE_BYTES, PAGE_ROWS, Piece, pieces_of
+from iotdb_cluster.server.requests.into.select_into import PAGE_BYTES, PAGE_ROWS, TargetValues, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
@@ -140,7 +140,7 @@ class WindowReader:
         return found
 
 
-def points_by_target(pages: Iterable[Sequence[Piece]]) -> dict[str, Points]:
+def points_by_target(pages: Iterable[Sequence[TargetValues]]) -> dict[str, Points]:
     """All values of some pages, for the targets that have any."""
     parts: dict[str, list[Points]] = {}
     for page in pages:

@@ -5,7 +5,7 @@ from collections.abc import Container, Sequence
 from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.continuous.targets import names_of
-from iotdb_cluster.server.requests.into.select_into import Piece
+from iotdb_cluster.server.requests.into.select_into import TargetValues
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME
@@ -23,12 +23,12 @@ class RefusedResults:
         self._first = GREATEST_TIME
         self._message = ""
 
-    def note_attempt(self, pieces: Sequence[Piece]) -> None:
+    def note_attempt(self, pieces: Sequence[TargetValues]) -> None:
         for piece in pieces:
             if piece.copy.path not in self._known and piece.points:
                 self._new[piece.copy.path] = piece.copy
 
-    def note_refusal(self, pieces: Sequence[Piece], error: RequestError) -> list[Piece]:
+    def note_refusal(self, pieces: Sequence[TargetValues], error: RequestError) -> list[TargetValues]:
         """The rows of a device were refused. Returns the pieces that are not to blame, because their targets exist."""
         self._message = error.message
         for piece in pieces:

@@ -32,7 +32,7 @@ from iotdb_cluster.server.requests.continuous.results import (
     Target,
 )
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
-from iotdb_cluster.server.requests.into.select_into import Piece, RefusedPieces, SelectInto, pieces_of
+from iotdb_cluster.server.requests.into.select_into import RefusedPieces, SelectInto, TargetValues, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.lost_files import record_lost_files
 from iotdb_cluster.server.requests.writes import Writes
@@ -229,9 +229,9 @@ class WindowUpdate:
                 [path], int(times[high - 1]), deadline, first=int(times[low]), series=[path]
             )
 
-    async def _write(self, pieces: Sequence[Piece], part: BoundPart) -> None:
+    async def _write(self, pieces: Sequence[TargetValues], part: BoundPart) -> None:
         self.refused.note_attempt(pieces)
-        innocent: list[Piece] = []
+        innocent: list[TargetValues] = []
         for refused in await self._into.write(pieces, part.bound.distinct):
             if self._may_wait(refused):
                 innocent += self.refused.note_refusal(refused.pieces, refused.error)
@@ -310,7 +310,7 @@ async def check_current(node: NodeParts, query: ContinuousQuery) -> None:
         raise RunSuperseded("the query was dropped, or another leader has continued it")
 
 
-def _only(piece: Piece, written: Times) -> Piece:
+def _only(piece: TargetValues, written: Times) -> TargetValues:
     """A piece with just these of its values. Equal results are not written again, since a write causes another run."""
     if len(written) == len(piece.times) and written[0] == piece.times[0] and written[-1] == piece.times[-1]:
         return piece

@@ -27,7 +27,7 @@ Places = Mapping[str, Sequence[int]]
 """For each database, the ascending positions of its devices in a block."""
 
 
-class Part(NamedTuple):
+class GroupPart(NamedTuple):
     """Rows that become one entry in the log of a data group, with all databases that they belong to.
 
     A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
@@ -52,12 +52,12 @@ def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
     return database if database and all(are_inside(block.devices, database) for block in blocks) else None
 
 
-def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> Part | None:
+def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> GroupPart | None:
     """The part with all blocks, if they lie in one database of one region. Most requests need no more routing."""
     database = common_database(state, [each.block for each in blocks])
     if database is None or len(regions := table.regions_of(database)) > 1:
         return None
-    return Part(regions[0].group, (database,), regions[0].slots, blocks)
+    return GroupPart(regions[0].group, (database,), regions[0].slots, blocks)
 
 
 def region_numbers(table: PartitionTable, database: str, devices: Sequence[str]) -> bytes:
@@ -104,7 +104,7 @@ class _Share:
         return self.places[0] if len(self.places) == 1 else np.sort(np.concatenate(self.places))
 
 
-def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[Part]:
+def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[GroupPart]:
     """Divide a block into a part for each region. With `may_span`, the regions of one data group share a part."""
     devices = given.block.devices
     if len(places) == 1:
@@ -112,7 +112,7 @@ def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
         regions = table.regions_of(database)
         if len(own) == len(devices) and (len(regions) == 1 or len(devices) == 1):
             region = regions[region_numbers(table, database, devices[:1])[0]]
-            return [Part(region.group, (database,), region.slots, (given,))]
+            return [GroupPart(region.group, (database,), region.slots, (given,))]
     shares: dict[tuple[GroupId, str], _Share] = {}
     for database, own in places.items():
         for region, members in _by_region(table, database, devices, own):
@@ -122,7 +122,7 @@ def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_s
             share.places.append(members)
     blocks = given.divided([share.sorted_places for share in shares.values()])
     return [
-        Part(share.group, share.databases, share.slots, (block,))
+        GroupPart(share.group, share.databases, share.slots, (block,))
         for share, block in zip(shares.values(), blocks, strict=True)
     ]
 
@@ -141,18 +141,20 @@ def _by_region(
             yield region, positions[np.frombuffer(numbers, np.uint8) == number]
 
 
-def one_for_each_group(parts: Sequence[Part]) -> list[Part]:
+def one_for_each_group(parts: Sequence[GroupPart]) -> list[GroupPart]:
     """Combine the parts of each data group. Their blocks keep their order."""
-    combined: list[Part] = []
+    combined: list[GroupPart] = []
     for group, own in by_group(parts).items():
         databases = dict.fromkeys(chain.from_iterable([part.databases for part in own]))
         slots = set[Slot]().union(*{tuple(part.slots) for part in own})
-        combined.append(Part(group, tuple(databases), sorted(slots), [each for part in own for each in part.blocks]))
+        combined.append(
+            GroupPart(group, tuple(databases), sorted(slots), [each for part in own for each in part.blocks])
+        )
     return combined
 
 
-def by_group(parts: Sequence[Part]) -> dict[GroupId, list[Part]]:
-    found: dict[GroupId, list[Part]] = {}
+def by_group(parts: Sequence[GroupPart]) -> dict[GroupId, list[GroupPart]]:
+    found: dict[GroupId, list[GroupPart]] = {}
     for part in parts:
         found.setdefault(part.group, []).append(part)
     return found

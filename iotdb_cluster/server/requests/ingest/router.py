@@ -24,7 +24,14 @@ from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
-from iotdb_cluster.server.requests.ingest.parts import Part, Places, by_group, one_for_each_group, parts_of, single_part
+from iotdb_cluster.server.requests.ingest.parts import (
+    GroupPart,
+    Places,
+    by_group,
+    one_for_each_group,
+    parts_of,
+    single_part,
+)
 from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
@@ -140,7 +147,7 @@ class Router:
             if isinstance(error, SlotMoving):
                 raise error
 
-    def _refuse(self, insert: _Insert, part: Part, outcome: RequestError) -> None:
+    def _refuse(self, insert: _Insert, part: GroupPart, outcome: RequestError) -> None:
         """Note the errors of the rows of a part."""
         explained = with_ttl(outcome, part.databases[0], self._cluster.ready_state()) or outcome
         if not isinstance(explained, RowsNotWritten):
@@ -181,7 +188,7 @@ class Router:
             await self._cluster.catch_up(deadline)  # Its plans must name its generation.
         return database
 
-    async def _parts(self, insert: _Insert) -> list[Part]:
+    async def _parts(self, insert: _Insert) -> list[GroupPart]:
         """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
         state = self._cluster.ready_state()
         if not supports(state.format, Feature.SPARSE_BLOCKS):
@@ -235,12 +242,12 @@ class Router:
                 insert.refuse([own], refusal)
         return places
 
-    async def _send(self, parts: Sequence[Part], deadline: Deadline) -> list[tuple[Part, Outcome]]:
+    async def _send(self, parts: Sequence[GroupPart], deadline: Deadline) -> list[tuple[GroupPart, Outcome]]:
         """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
         state = self._cluster.ready_state()
         parts_by_group = by_group(parts)
 
-        async def send(group: GroupId, own: Sequence[Part]) -> list[tuple[Part, Outcome]]:
+        async def send(group: GroupId, own: Sequence[GroupPart]) -> list[tuple[GroupPart, Outcome]]:
             plans = [part.plan(state) for part in own]
             try:
                 outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(parts_by_group) == 1)

@@ -34,7 +34,7 @@ PAGE_ROWS = 10_000
 PAGE_BYTES = 8 * MIB
 
 
-class Piece(NamedTuple):
+class TargetValues(NamedTuple):
     """The values of one page for one target."""
 
     copy: Copy
@@ -49,7 +49,7 @@ class Piece(NamedTuple):
 class RefusedPieces(NamedTuple):
     """The pieces of one device, of which some rows were not written. `error` is that of the first such row."""
 
-    pieces: Sequence[Piece]
+    pieces: Sequence[TargetValues]
     error: RequestError
     points: int
     """The number of values in these rows."""
@@ -99,9 +99,9 @@ class SelectInto:
         ]
         return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
 
-    async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
+    async def write(self, pieces: Sequence[TargetValues], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
         """Write the values of one page. Returns what was refused."""
-        by_device: dict[tuple[str, str | None], list[Piece]] = {}
+        by_device: dict[tuple[str, str | None], list[TargetValues]] = {}
         for piece in pieces:
             if piece.points:
                 by_device.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
@@ -156,7 +156,7 @@ def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> Expre
     )
 
 
-def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:
+def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[TargetValues]:
     """The part of a page for each copy that has rows in it."""
     parts: dict[str | None, Rows] = {None: rows}
     if copies and copies[0].row_label is not None:
@@ -164,10 +164,14 @@ def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:
         for at, label in enumerate(rows.columns[0].values.tolist()):
             places.setdefault(label, []).append(at)
         parts = {label.decode(): rows.take(np.array(some)) for label, some in places.items()}
-    return [Piece(copy, part.times, part.columns[copy.place]) for copy in copies if (part := parts.get(copy.row_label))]
+    return [
+        TargetValues(copy, part.times, part.columns[copy.place])
+        for copy in copies
+        if (part := parts.get(copy.row_label))
+    ]
 
 
-def _block(pieces: Sequence[Piece], columns: Sequence[OutputColumn], rules: WriteRules) -> Block:
+def _block(pieces: Sequence[TargetValues], columns: Sequence[OutputColumn], rules: WriteRules) -> Block:
     """The rows of one device that have a value."""
     keyed = {(each.copy.measurement, columns[each.copy.place].data_type): each for each in pieces}
     times, values = pieces[0].times, {key: each.column for key, each in keyed.items()}
@@ -180,7 +184,9 @@ def _props(copy: Copy, column: OutputColumn) -> Properties:
     return tuple(sorted((*properties_of(column.logical_type or column.data_type, aligned=copy.aligned), *copy.props)))
 
 
-def _refused(pieces: Sequence[Piece], placed: PlacedBlock, errors: Mapping[int, RequestError]) -> RefusedPieces | None:
+def _refused(
+    pieces: Sequence[TargetValues], placed: PlacedBlock, errors: Mapping[int, RequestError]
+) -> RefusedPieces | None:
     is_refused = np.array([row in errors for row in placed.rows.tolist()])
     if not is_refused.any():
         return None

@@ -11,7 +11,7 @@ from math import inf
 
 from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, SWEPT_SHARE, FoldPolicy
 from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, DatabaseTimes, PartitionWork
-from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
+from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, IndexSurvey
 from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
 from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
@@ -90,7 +90,7 @@ class Chooser:
         splits: Mapping[str, BucketSplit],
         *,
         may_fold: bool,
-    ) -> Choice | Survey | None:
+    ) -> Choice | IndexSurvey | None:
         """Choose the longest merge and a split in turn, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
@@ -104,12 +104,12 @@ class Chooser:
 
     def _urgent_work(
         self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float, splits: Mapping[str, BucketSplit]
-    ) -> Choice | Survey | None:
+    ) -> Choice | IndexSurvey | None:
         states = PartitionState.CHANGED, PartitionState.DEFERRED
         batch = list(_batch(chain.from_iterable(_partitions_in(databases, {state}, {}) for state in states)))
         merges: list[Choice] = []
         rewrites: list[Choice] = []
-        surveys: list[Survey] = []
+        surveys: list[IndexSurvey] = []
         idle: list[PartitionWork] = []
         for usable, partition in batch:
             work = self._work_in(usable, partition, settings)
@@ -122,7 +122,7 @@ class Chooser:
                     surveys.append(needed)
             except _IndexMissing:
                 if partition.state is PartitionState.CHANGED:
-                    surveys.append(Survey(work.database, tuple(work.files)))
+                    surveys.append(IndexSurvey(work.database, tuple(work.files)))
             if count == len(merges) + len(rewrites) + len(surveys):
                 idle.append(work)
         # They are deferred at once. Otherwise, partitions whose indexes displace each other would take turns for ever.
@@ -135,7 +135,7 @@ class Chooser:
 
     def _next_of_round(
         self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float
-    ) -> Choice | Survey | None:
+    ) -> Choice | IndexSurvey | None:
         if self._is_sweep_new:
             self._is_sweep_new = False
             for usable in databases:
@@ -144,7 +144,7 @@ class Chooser:
         if self._folds.is_sweeping:
             states.add(PartitionState.AWAITS_SWEEP)
         finished: dict[str, dict[Partition, PartitionState]] = {}
-        found: Choice | Survey | None = None
+        found: Choice | IndexSurvey | None = None
         for usable, partition in _batch(_partitions_in(databases, states, self._round)):
             work = self._work_in(usable, partition, settings)
             try:
@@ -155,7 +155,7 @@ class Chooser:
                     finished.setdefault(work.database, {})[partition] = state
                     self._round[work.database] = partition.first
             except _IndexMissing:
-                found = Survey(work.database, tuple(work.files))
+                found = IndexSurvey(work.database, tuple(work.files))
             if found is not None:
                 break
         for usable in databases:
@@ -163,7 +163,7 @@ class Chooser:
             database.files = database.files.with_states(finished.get(database.path, {}))
         left = next(_partitions_in(databases, states, self._round), None)
         if found is None and left is not None:
-            return Survey(left[0].database.path)
+            return IndexSurvey(left[0].database.path)
         if found is None:
             self._round = {}
             self._folds.end_sweep()
@@ -258,12 +258,12 @@ def _batch(partitions: Iterable[tuple[Usable, Partition]]) -> Iterator[tuple[Usa
             return
 
 
-def _survey_for(work: PartitionWork) -> Survey | None:
+def _survey_for(work: PartitionWork) -> IndexSurvey | None:
     files = tuple(islice((file for file in reversed(work.files) if not file.is_surveyed), SURVEY_FILES))
-    return Survey(work.database, files) if files else None
+    return IndexSurvey(work.database, files) if files else None
 
 
-def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> Survey | None:
+def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexSurvey | None:
     """Leave partitions without urgent work to the round. If other changed ones are left, the choice must go on."""
     deferred: dict[str, dict[Partition, PartitionState]] = {}
     for work in idle:
@@ -272,12 +272,12 @@ def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> Survey
         database = usable.database
         database.files = database.files.with_states(deferred.get(database.path, {}))
     left = next(_partitions_in(databases, {PartitionState.CHANGED}, {}), None)
-    return None if left is None else Survey(left[0].database.path)
+    return None if left is None else IndexSurvey(left[0].database.path)
 
 
 def next_split(
     databases: Sequence[Usable], splits: Mapping[str, BucketSplit], most_bytes: float
-) -> Choice | Survey | None:
+) -> Choice | IndexSurvey | None:
     """The latest file that mixes buckets which go to different groups, or a survey of files that may do so."""
     for usable in databases:
         path = usable.database.path
@@ -287,7 +287,7 @@ def next_split(
         for file in files:
             if file.facts is None:
                 others = (each for each in islice(files, SURVEY_FILES - 1) if each.facts is None)
-                return Survey(path, (file, *others))
+                return IndexSurvey(path, (file, *others))
             if file.size <= most_bytes:
                 return Choice(path, (file,), is_split=True)
     return None

@@ -21,7 +21,7 @@ SURVEY_FILES = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class IndexSurvey:
     """The files of a database whose indexes are needed. Without files, the choice only needs another turn."""
 
     database: str
@@ -33,7 +33,7 @@ class SurveyTask:
     """Input and result of a survey. `files` are those of the database, first before it and then after it."""
 
     base: Catalog
-    survey: Survey
+    survey: IndexSurvey
     files: FileSet
     may_save: bool
     """Facts that are not saved now go into the catalog of the next job."""

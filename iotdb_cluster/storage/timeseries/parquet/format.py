@@ -69,7 +69,7 @@ class FileForm(IntEnum):
     SCALED = 4
 
 
-class Part(NamedTuple):
+class DevicePart(NamedTuple):
     """Consecutive rows of one device in one row group, with their first and last time."""
 
     row_group: int
@@ -85,7 +85,7 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """The parts of a file in the order of their rows, with a column for each field of `Part`."""
+    """The parts of a file in the order of their rows, with a column for each field of `DevicePart`."""
 
     row_group: CompactInts
     first_row: CompactInts
@@ -94,10 +94,10 @@ class Parts:
     max_time: CompactInts
     fill: CompactInts
 
-    def listed(self, low: int, high: int) -> list[Part]:
+    def listed(self, low: int, high: int) -> list[DevicePart]:
         """The parts from position `low` up to `high`."""
         columns = (self.row_group, self.first_row, self.rows, self.min_time, self.max_time, self.fill)
-        return [Part._make([*[column.at(at) for column in columns], at]) for at in range(low, high)]
+        return [DevicePart._make([*[column.at(at) for column in columns], at]) for at in range(low, high)]
 
 
 class Fill:
@@ -215,7 +215,7 @@ class FileIndex:
         low, high, first, last = self.extents[row_group].tolist()
         return high - low, first, last
 
-    def parts_of(self, device: str) -> list[Part]:
+    def parts_of(self, device: str) -> list[DevicePart]:
         """The parts of a device in order of time; empty if it has no rows here."""
         at = bisect_left(self.devices, device)
         if at == len(self.devices) or self.devices[at] != device:
@@ -239,7 +239,7 @@ class FileIndex:
         }
         return replace(self, columns={**self.columns, **filled}, doubled={})
 
-    def fill_of(self, part: Part, measurement: str) -> str:
+    def fill_of(self, part: DevicePart, measurement: str) -> str:
         """The `Fill` of a measurement in a part."""
         return self.fills[part.fill][self.columns[measurement][0] - len(FIXED_COLUMNS)]
 

@@ -27,10 +27,10 @@ from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signa
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     NOT_SCALED,
+    DevicePart,
     FileForm,
     FileIndex,
     Fill,
-    Part,
     Signature,
     columns_by_type,
     read_index,
@@ -202,11 +202,11 @@ class FileReader:
         self._access = access
         self._path = file.directory_path
 
-    def times(self, part: Part, *, keep: bool = False) -> Times:
+    def times(self, part: DevicePart, *, keep: bool = False) -> Times:
         """The times of a part. With `keep`, the whole column stays in the cache."""
         return self._sliced(part, _TIMES, keep=keep).values
 
-    def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
+    def column(self, part: DevicePart, measurement: str, *, keep: bool = False) -> Column:
         """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
         position, data_type = self.index.columns[measurement]
         if self.index.is_sparse:
@@ -214,7 +214,7 @@ class FileReader:
             return column.slice(part.first_row, part.first_row + part.rows)
         return self._sliced(part, position, keep=keep)
 
-    def first_texts(self, part: Part, measurement: str, low: int, high: int, max_bytes: int) -> Column:
+    def first_texts(self, part: DevicePart, measurement: str, low: int, high: int, max_bytes: int) -> Column:
         """Return the strings of a part from its row `low` on. They may end before `high`, once they exceed `max_bytes`.
 
         They do if the row group is too long for the cache, because its other strings would be kept for nothing.
@@ -236,7 +236,7 @@ class FileReader:
             row += len(table)
         return Column(*joined_column(pieces, key))
 
-    def is_filled(self, part: Part, measurement: str) -> bool:
+    def is_filled(self, part: DevicePart, measurement: str) -> bool:
         """True if the series has a value in every row of a part."""
         return self.index.fill_of(part, measurement) == Fill.ALL
 
@@ -358,7 +358,7 @@ class FileReader:
         assert position is not None, f"{self._path} has no column {key}"
         return position
 
-    def _sliced(self, part: Part, position: int, *, keep: bool) -> Column:
+    def _sliced(self, part: DevicePart, position: int, *, keep: bool) -> Column:
         """A part of a column. If that has few rows, the next ones are decoded, too: a query often reads several."""
         column: Column | None = self._access.cache.get((self._path, part.row_group, position))
         if column is None:

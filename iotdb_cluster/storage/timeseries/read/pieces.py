@@ -13,7 +13,7 @@ from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumn
 from iotdb_cluster.storage.columns.values import Times, Value, Values, blank, python_value
-from iotdb_cluster.storage.timeseries.parquet.format import Part
+from iotdb_cluster.storage.timeseries.parquet.format import DevicePart
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.schema import DataType
@@ -29,7 +29,7 @@ class WholePart:
     """A part of a file in which the series has points. A reader returns it if all of them count."""
 
     reader: FileReader
-    part: Part
+    part: DevicePart
     measurement: str
 
     @property

@@ -10,7 +10,7 @@ from iotdb_cluster.storage.columns.frames import Points
 from iotdb_cluster.storage.columns.series_table import SeriesTable
 from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.storage.timeseries.memory.deletions import spans_left
-from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill, Part
+from iotdb_cluster.storage.timeseries.parquet.format import DevicePart, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.storage.timeseries.read.database import SeriesView
@@ -211,7 +211,7 @@ def _parts_between(view: SeriesView, index: FileIndex, first: int, last: int) ->
     return own[low:high]
 
 
-def _parts_with_values(view: SeriesView, index: FileIndex, positions: Iterable[int]) -> Iterator[Part]:
+def _parts_with_values(view: SeriesView, index: FileIndex, positions: Iterable[int]) -> Iterator[DevicePart]:
     """Those of some parts in which the series has a value. A device may write it rarely."""
     for position in positions:
         (part,) = index.parts.listed(position, position + 1)

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells, Origin, read_cells, write_cells
-from iotdb_cluster.apps.import_export.importer.lines.pieces import Piece, Pieces, joined_lines
+from iotdb_cluster.apps.import_export.importer.lines.pieces import LineChunk, Pieces, joined_lines
 from iotdb_cluster.apps.import_export.importer.lines.times import AUTO, LineTimes
 from iotdb_cluster.apps.import_export.importer.parts import Progress
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, UnreadableRow, ignore_row
@@ -115,7 +115,7 @@ class LineFile:
             raise UnreadableRow(f"{self.layout.file}, line {line}: {cells.refused[line]}")
         return cells
 
-    def _database_of(self, piece: Piece) -> str:
+    def _database_of(self, piece: LineChunk) -> str:
         context = piece.database, piece.policy or "autogen"
         if context not in self.databases:
             path = self._path_of(*context)
@@ -161,7 +161,7 @@ def note_joined_policies(files: Sequence[LineFile]) -> None:
             )
 
 
-def _without_cut_line(cells: Cells, piece: Piece) -> Cells:
+def _without_cut_line(cells: Cells, piece: LineChunk) -> Cells:
     """Refuse the last line of an export if it lacks digits of its timestamp. It would be stored in the 1970s."""
     line = piece.lines_before + piece.data.count(b"\n") + 1
     is_cut = (cells.lines == line) & (cells.times < 10**18)

@@ -53,7 +53,7 @@ class LineSource:
 
 
 class LinePart:
-    """A `Part` of a file of line protocol."""
+    """A `SourcePart` of a file of line protocol."""
 
     def __init__(self, source: LineSource, cells: Cells, excluded: int) -> None:
         self._source = source

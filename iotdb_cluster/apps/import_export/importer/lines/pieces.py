@@ -33,7 +33,7 @@ _LINE_WITH_STRING = re.compile(
 _LINES_LOOKED_AT = 50
 
 
-class Piece(NamedTuple):
+class LineChunk(NamedTuple):
     data: bytes
     start: int
     """Its position in the file."""
@@ -53,7 +53,7 @@ class Pieces:
         self._path = path
         self._size = size
 
-    def __iter__(self) -> Iterator[Piece]:
+    def __iter__(self) -> Iterator[LineChunk]:
         context = {b"DATABASE": "", b"RETENTION-POLICY": ""}
         for start, data, joined in self._chunks():
             self.has_export_title |= data.startswith(_EXPORT_TITLE)
@@ -65,7 +65,7 @@ class Pieces:
                 count = line_count(lines)
                 skipped = _skipped_lines(joined[at:end])
                 if skipped.total() < count:
-                    yield Piece(lines, start + at, self.line_count, *context.values())
+                    yield LineChunk(lines, start + at, self.line_count, *context.values())
                 self.fates.update(skipped)
                 self.line_count += count
                 if statement:

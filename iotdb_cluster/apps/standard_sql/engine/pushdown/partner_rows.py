@@ -13,7 +13,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import constants_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import possible_times
-from iotdb_cluster.apps.standard_sql.engine.scans.selection import Piece, Positions, Selection
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Positions, ScanRange, Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast
@@ -58,7 +58,7 @@ def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table,
 
     pieces = []
     for micros, members in joined_ranges(firsts, lasts):
-        pieces.append(Piece(TimeBounds.of_micros(micros, table.precision), _devices_with(keys, members, table)))
+        pieces.append(ScanRange(TimeBounds.of_micros(micros, table.precision), _devices_with(keys, members, table)))
     return selection.in_pieces(pieces)
 
 

@@ -28,7 +28,7 @@ _SYMBOLS = {
 }
 
 
-class Piece(NamedTuple):
+class ScanRange(NamedTuple):
     """A range of time, and the devices that are needed in it."""
 
     times: TimeBounds
@@ -43,7 +43,7 @@ class Selection:
     devices: Positions
     times: TimeBounds
     condition: Condition = ()
-    pieces: tuple[Piece, ...] = ()
+    pieces: tuple[ScanRange, ...] = ()
     """If there are any, only their rows are needed. Their times ascend, and do not overlap."""
 
     @classmethod
@@ -56,12 +56,12 @@ class Selection:
     def within_any(self, ranges: BoundsUnion) -> "Selection":
         if len(ranges) == 1:
             return self.within(ranges[0])
-        return self.in_pieces([Piece(times, self.devices) for times in ranges])
+        return self.in_pieces([ScanRange(times, self.devices) for times in ranges])
 
-    def in_pieces(self, pieces: Sequence[Piece]) -> "Selection":
+    def in_pieces(self, pieces: Sequence[ScanRange]) -> "Selection":
         """Only the rows that also lie in one of these pieces."""
         parts = [part._in(piece) for part in self.parts() for piece in pieces]
-        kept = tuple(Piece(part.times, part.devices) for part in parts if not part.is_empty)
+        kept = tuple(ScanRange(part.times, part.devices) for part in parts if not part.is_empty)
         if not kept:
             return replace(self, times=TimeBounds(1, 0), pieces=())
         devices = np.unique(np.concatenate([piece.devices for piece in kept]))
@@ -72,7 +72,7 @@ class Selection:
         """A selection without pieces for each piece. A scan reads them one after the other."""
         return [self._in(piece) for piece in self.pieces] or [self]
 
-    def _in(self, piece: Piece) -> "Selection":
+    def _in(self, piece: ScanRange) -> "Selection":
         devices = np.intersect1d(self.devices, piece.devices, assume_unique=True)
         return replace(self, devices=devices, times=self.times & piece.times, pieces=())
 
