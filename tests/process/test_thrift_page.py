@@ -1,6 +1,9 @@
-"""The scripts of the guide and the Thrift example of the README, as a newcomer follows them."""
+"""The scripts of the guide and the local cluster of the README, as a newcomer follows them."""
 
+import json
+import os
 import socket
+import subprocess
 import sys
 import urllib.request
 
@@ -8,20 +11,32 @@ import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.cli.local.stop_node import running_pid
-from tests.nodes.rig import one_node
+from iotdb_cluster.cli.local.stop_node import has_exited, running_pid
 from tests.ports import own_network
-from tests.process.conftest import wait_for
+from tests.process.conftest import COMMAND, wait_for
 from tests.project.pages import PROJECT, Reader
 from tests.project.tagged_examples import tagged_examples
 
 pytestmark = pytest.mark.process
 
 
-def test_the_readme_calls_a_node_with_thriftpy2(tmp_path):
-    (example,) = tagged_examples(PROJECT / "README.md", "thriftpy2")
-    with one_node(tmp_path) as node:
-        Reader(PROJECT, {"9003": str(node.meta_address[1])}, {}).run(example)
+def test_the_readme_removes_a_node_of_a_local_cluster_with_thriftpy2(tmp_path):
+    start, remove, status = tagged_examples(PROJECT / "README.md", "cluster")
+    (tmp_path / "thrift").symlink_to(PROJECT / "thrift")
+    state = {"XDG_STATE_HOME": str(tmp_path / "state")}
+    reader = Reader(tmp_path, {}, state)
+    _, *arguments = start.code.split()
+
+    with subprocess.Popen(
+        [*COMMAND, *arguments], cwd=tmp_path, env=os.environ | state, stdout=subprocess.PIPE
+    ) as local:
+        try:
+            *_, fourth = json.loads(local.stdout.readline())["nodes"]
+            reader.run(remove)
+            wait_for(lambda: has_exited(fourth["pid"]), "the removed node exits")
+            reader.run(status)
+        finally:
+            local.terminate()
 
 
 @pytest.mark.usefixtures("no_node_stays")
