@@ -18,6 +18,7 @@ from tests.project.pages import NODE, PROJECT, Reader, examples_of
 pytestmark = [pytest.mark.process, pytest.mark.usefixtures("no_node_stays")]
 
 DEPLOY = PROJECT / "docs" / "deploy.md"
+NODES = PROJECT / "docs" / "nodes.md"
 
 
 def test_the_readme_works_in_a_clone(tmp_path):
@@ -48,7 +49,7 @@ def test_a_node_that_waits_for_others_prints_that_and_no_address(tmp_path):
 
 def test_three_nodes_are_deployed_by_the_page(tmp_path):
     network = own_network()
-    init, start, check = examples_of(DEPLOY)[:3]
+    init, start, check = examples_of(DEPLOY)
     reader = Reader(tmp_path, {"10.0.0.": network}, {})
     (password,) = re.findall(r"the password of root is (\w+)", reader.run(init))
     machines = [
@@ -73,7 +74,7 @@ def test_three_nodes_are_deployed_by_the_page(tmp_path):
 )
 def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
     network = own_network()
-    move, remove, init, add, replicate = examples_of(DEPLOY)[3:]
+    move, remove, init, add, replicate = examples_of(NODES)
     actual = {"10.0.0.": network, "NEW_PASSWORD": "chosen"}
     actual[" --authority ~/authority"] = f" --authority {tmp_path}/authority" if with_tls else ""
     first = Reader(tmp_path, actual, {})

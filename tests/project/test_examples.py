@@ -7,7 +7,7 @@ from tests.apps.standard_sql.port.rig import sql_port
 from tests.nodes.rig import one_node
 from tests.project.pages import MANUAL, NODE, Reader, examples_of
 
-ELSEWHERE = {"README.md", "deploy.md"}
+ELSEWHERE = {"README.md", "deploy.md", "nodes.md"}
 """These pages start their own nodes: see tests/process/test_first_hour.py."""
 PAGES = [page for page in MANUAL if page.name not in ELSEWHERE and examples_of(page)]
 

@@ -1,4 +1,4 @@
-"""Lowers the defaults of the memory limits on a small machine (docs/deploy.md, "Sizing")."""
+"""Lowers the defaults of the memory limits on a small machine (docs/sizing.md, "Memory")."""
 
 from collections.abc import Collection
 from typing import Any
