@@ -9,11 +9,12 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
-from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern, unit_of
+from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
+from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times

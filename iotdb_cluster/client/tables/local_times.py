@@ -7,6 +7,8 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.types.dates.datetimes import datetime_at
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -14,6 +16,9 @@ _SECOND = timedelta(seconds=1)
 _MINUTE_S, _DAY_S = 60, 86_400
 _FIRST_DAY, _LAST_DAY = ((datetime(year, 1, 2, tzinfo=UTC) - _EPOCH).days for year in (1, 9999))
 """Days since 1970 between which a zone has offsets."""
+_ADVISED_END_S = 200 * 365 * _DAY_S
+_ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
+"""One zone for each common rule of setting the clocks back."""
 
 
 def utc_times(
@@ -161,6 +166,38 @@ def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
 def _after_step_back(local: NDArray[np.int64]) -> NDArray[np.bool_]:
     found: NDArray[np.bool_] = np.logical_or.accumulate(np.diff(local, prepend=local[0]) < 0)
     return found
+
+
+def mostly_go_back(steps: NDArray[np.int64]) -> bool:
+    """Return True if these steps from each time to the next are those of a table that has its newest rows first."""
+    return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
+
+
+def offset_before_gap(time_s: int, zone: tzinfo) -> str:
+    """Return the offset of winter time if the clocks were set forward in the hour before, or else an empty string."""
+    if not 0 < time_s < _ADVISED_END_S:
+        return ""
+    moment = datetime_at(time_s, UTC)
+    before, after = ((moment - timedelta(hours=hours)).astimezone(zone) for hours in (1, 0))
+    return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
+
+
+def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
+    """Name a zone that repeats the local time which `zone` shows at this moment.
+
+    Returns an empty string if there is none, or if `zone` itself repeats that local time.
+    """
+    if not 0 < time_s < _ADVISED_END_S:
+        return ""
+    local = datetime_at(time_s, zone)
+
+    def exists_twice(other: tzinfo) -> bool:
+        first, second = (local.replace(tzinfo=other, fold=fold).timestamp() for fold in (0, 1))
+        return first < second
+
+    if exists_twice(zone):
+        return ""
+    return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")
 
 
 def utc_times_in_order(

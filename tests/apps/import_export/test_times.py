@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, parse_time, unit_of
+from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, parse_time
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
+from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 from tests.apps.import_export.rig import ms, steps

@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.apps.import_export.importer.points import HASH_BITS, OF_TABLE, Names, Points, hashed, last_points
+from iotdb_cluster.client.tables.collisions import are_ascending, find_replaced
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
@@ -86,11 +87,10 @@ class Overlaps:
         `owners` has a row for each key. Different keys stand for different series.
         """
         self.points_max += points
-        key_steps = np.diff(keys)
-        if not ((key_steps > 0) | ((key_steps == 0) & (times[1:] > times[:-1]))).all():
-            order = np.lexsort((times, keys))
+        if not are_ascending(times, keys):
+            order, is_replaced = find_replaced(times, keys)
             times, keys = times[order], keys[order]
-            self._mark(times[1:][(times[1:] == times[:-1]) & (keys[1:] == keys[:-1])])
+            self._mark(times[is_replaced])
         begins = np.flatnonzero(np.diff(keys, prepend=-1))
         counts = np.diff(begins, append=len(keys))
         lows, highs = times[begins], times[begins + counts - 1]

@@ -1,7 +1,7 @@
 """Refuses an import whose times or repeated rows suggest that the file is misunderstood."""
 
 from collections.abc import Sequence
-from datetime import UTC, timedelta, tzinfo
+from datetime import UTC
 from time import time_ns
 
 import numpy as np
@@ -15,9 +15,9 @@ from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
+from iotdb_cluster.client.tables.collisions import advice_on_unit, unit_that_keeps_apart
+from iotdb_cluster.client.tables.local_times import offset_before_gap, zone_that_repeats
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.types.dates.datetimes import datetime_at
-from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
 
@@ -30,9 +30,7 @@ _EXAMPLE_MAX_MS = 20_000
 _EXAMPLE_ROWS_MAX = 10_000
 _FIRST_RECENT_YEAR = 1990
 _KEEP_LAST = "--keep-last stores the last value of each time. Nothing was written"
-_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
-_ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
-"""One zone for each common rule of setting the clocks back."""
+_IMPORT = "import the file"
 
 
 def check_times(survey: ImportProfile, options: ImportOptions) -> None:
@@ -95,13 +93,14 @@ def check_repeats(surveys: Sequence[ImportProfile], repeats: Repeats, suggestion
         return
     reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
     time_s = repeats.row_example.time // reader.precision.per_second
-    winter, zone = _offset_before_gap(time_s, surveys[0]), _zone_that_repeats(time_s, surveys[0])
+    winter = offset_before_gap(time_s, reader.times.zone) if reader.times.is_local else ""
+    zone = zone_that_repeats(time_s, reader.times.zone) if reader.times.is_local else ""
     if winter:
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
         remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
     elif finer := _unit_that_keeps_apart(surveys, repeats):
-        remedy = _advice_on_unit(reader.precision, finer)
+        remedy = advice_on_unit(reader.precision, finer, _IMPORT)
     elif zone:
         remedy = f"Some clocks repeat an hour there. Pass the zone of the logger, such as --time-zone={zone}"
     else:
@@ -124,15 +123,8 @@ def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
             f"{source.file.layout.file}{' and others' if len(surveys) > 1 else ''}: {repeats.rounded:,} "
             f"{plural(repeats.rounded, 'point')} would be overwritten, such as "
             f"{repeats.rounded_example.text(surveys[0].format_time)}. "
-            f"{_advice_on_unit(source.precision, repeats.finer_unit)}. {_KEEP_LAST}"
+            f"{advice_on_unit(source.precision, repeats.finer_unit, _IMPORT)}. {_KEEP_LAST}"
         )
-
-
-def _advice_on_unit(present: Precision, finer: Precision) -> str:
-    return (
-        f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. "
-        f"To keep them all, import the file into a new cluster with the setting timestamp_precision: {finer.value}"
-    )
 
 
 def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -> Precision | None:
@@ -153,32 +145,4 @@ def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -
                 times_ns += times[~bad].tolist()
             if len(times_ns) > _EXAMPLE_ROWS_MAX:
                 break
-    # Only the part below the cluster's unit counts: two spellings of one time may have been read in different zones.
-    per_second = surveys[0].reader.precision.per_second
-    rests = [time % (10**9 // per_second) for time in times_ns]
-    finer = (unit for unit in (Precision.US, Precision.NS) if unit.per_second > per_second)
-    return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
-
-
-def _offset_before_gap(time_s: int, survey: ImportProfile) -> str:
-    """The offset of winter time, if the clocks were set forward in the hour before; otherwise empty."""
-    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
-        return ""
-    moment = datetime_at(time_s, UTC)
-    before, after = ((moment - timedelta(hours=hours)).astimezone(survey.reader.times.zone) for hours in (1, 0))
-    return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
-
-
-def _zone_that_repeats(time_s: int, survey: ImportProfile) -> str:
-    """A zone in which this local time exists twice, if it does not in the zone of the import; otherwise empty."""
-    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
-        return ""
-    local = datetime_at(time_s, survey.reader.times.zone)
-
-    def exists_twice(zone: tzinfo) -> bool:
-        first, second = (local.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1))
-        return first < second
-
-    if exists_twice(survey.reader.times.zone):
-        return ""
-    return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")
+    return unit_that_keeps_apart(times_ns, surveys[0].reader.precision)

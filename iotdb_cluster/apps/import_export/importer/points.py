@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.client.tables.collisions import find_replaced
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
@@ -55,15 +55,6 @@ def no_points() -> Points:
     return np.zeros(0, POINT)
 
 
-def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
-    """Give equal values equal numbers: the hash of bytes, the bits of a decimal as a DOUBLE, or the integer itself."""
-    if values.dtype.hasobject:
-        return np.fromiter(map(hash, values), np.int64, len(values))
-    if values.dtype.kind == "f":
-        return np.where(np.isnan(values), np.nan, values.astype(np.float64)).view(np.int64)
-    return values.astype(np.int64)
-
-
 def value_text(fingerprint: int, data_type: DataType) -> str:
     """Show the number or the boolean that a fingerprint stands for."""
     bits = np.int64(fingerprint)
@@ -102,9 +93,8 @@ def last_points(
 
 
 def _reduced(points: Points, on_replaced: Callable[[Points, Points], None]) -> Points:
-    points = points.take(np.lexsort((points["time"], points["measurement"], points["device"])))
-    is_replaced: Mask = np.zeros(len(points), np.bool_)
-    is_replaced[:-1] = np.logical_and.reduce([np.diff(points[part]) == 0 for part in ("device", "measurement", "time")])
+    order, is_replaced = find_replaced(points["time"], points["device"], points["measurement"])
+    points = points.take(order)
     replaced = np.flatnonzero(is_replaced)
     if not len(replaced):
         return points

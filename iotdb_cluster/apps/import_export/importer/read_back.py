@@ -5,9 +5,10 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points, fingerprints
+from iotdb_cluster.apps.import_export.importer.points import POINT, Names, Points
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, Times

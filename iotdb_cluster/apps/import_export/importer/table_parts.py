@@ -11,11 +11,12 @@ from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
-from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, fingerprints, no_points
+from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
+from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.errors import RowsRefused, StatusCode
 
 TIME, DEVICE = "\0time", "\0device"

@@ -25,10 +25,10 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
     as_texts,
     is_pattern,
     parse_time,
-    unit_of,
 )
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, quoted
+from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
 

@@ -23,7 +23,6 @@ from iotdb_cluster.apps.import_export.importer.cells.times import (
     TimeReader,
     as_texts,
     is_pattern,
-    unit_of,
 )
 from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
 from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
@@ -42,7 +41,8 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
     numbers_in,
     time_places,
 )
-from iotdb_cluster.client.tables.local_times import RepeatedHours
+from iotdb_cluster.client.tables.local_times import RepeatedHours, mostly_go_back
+from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.dates.datetimes import datetime_at
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
@@ -137,7 +137,7 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
     steps = np.diff(times[~bad])
     if layout.has_only_clock and len(steps) > 1:
         steps = likely_steps(steps)
-    return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
+    return mostly_go_back(steps)
 
 
 def _find_zone(layout: Layout, description: str, default: str) -> None:

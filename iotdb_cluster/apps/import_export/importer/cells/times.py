@@ -34,12 +34,6 @@ EXCEL = "excel"
 """The format of spreadsheets: local days since 30 December 1899."""
 _EXCEL_1970 = 25_569
 
-_SECONDS = range(10**8, 10**11)
-"""Whole numbers in this range are seconds: 1973 to 5138. As milliseconds they would all lie before April 1973."""
-
-_MICROSECONDS, _NANOSECONDS = 10**14, 10**17
-"""Whole numbers from here on are finer than milliseconds, which would be after the year 5138."""
-
 _FIRST_S, _END_S = (round(datetime(year, 1, 2, tzinfo=UTC).timestamp()) for year in (1, 9999))
 """Only local times in this range have an offset."""
 
@@ -254,15 +248,6 @@ def parse_time(text: str, zone: tzinfo, precision: Precision = Precision.MS) -> 
     if bad[0]:
         raise ValueError(f"'{text[:60]}' {not_a_time(precision)}")
     return int(times[0])
-
-
-def unit_of(number: float) -> str:
-    """The unit of times that have this size: milliseconds, unless the year would be unlikely."""
-    if _SECONDS.start <= abs(number) < _SECONDS.stop:
-        return "s"
-    if abs(number) >= _NANOSECONDS:
-        return "ns"
-    return "us" if abs(number) >= _MICROSECONDS else "ms"
 
 
 def _none(texts: pa.Array) -> Mask:

@@ -15,6 +15,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.encoding.time_texts import cast_in_zone
+from iotdb_cluster.client.tables.missing_values import nan_as_gaps
 from iotdb_cluster.storage.columns.frames import Mask
 
 Kinds: TypeAlias = NDArray[np.uint64]
@@ -211,9 +212,7 @@ def values_of(texts: pa.Array, arrow: pa.DataType, reading: Reading, no_value: S
             texts = pc.if_else(pa.array(is_gap), None, texts)
         values, unfit = cast_each(_plain(texts, kinds, reading.decimal), arrow)
         bad |= unfit
-    if pa.types.is_floating(arrow) and pc.any(is_nan := pc.is_nan(values)).as_py():
-        values = pc.if_else(is_nan, None, values)
-    return values, bad
+    return nan_as_gaps(values), bad
 
 
 def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:

@@ -11,10 +11,10 @@ from iotdb_cluster.apps.import_export.importer.cells.values import cast_each
 from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES, Targets
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
-from iotdb_cluster.apps.import_export.importer.points import fingerprints
 from iotdb_cluster.apps.import_export.importer.reader import are_no_dates
 from iotdb_cluster.apps.import_export.importer.series_types import type_change
 from iotdb_cluster.apps.line_protocol.values import add_reason
+from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Column, Mask

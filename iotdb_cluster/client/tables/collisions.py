@@ -1,0 +1,60 @@
+"""Finds points that overwrite each other, for both `Session` and the command `import`.
+
+A series holds one value per timestamp, and the last one that is written wins. Two points *collide* if they have the
+same series and timestamp. That only loses data if their values differ.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.precision import Precision
+
+_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
+
+
+def find_replaced(times: Times, *keys: NDArray[Any]) -> tuple[NDArray[np.intp], Mask]:
+    """Sort points by their keys and then by time, and mark those that a later point replaces.
+
+    The keys together name the series of each point. Returns the sorting order and a mask in that order. The point that
+    replaces a marked one is the next in the order.
+    """
+    order = np.lexsort((times, *reversed(keys)))
+    is_replaced = np.zeros(len(times), np.bool_)
+    is_replaced[:-1] = np.logical_and.reduce([np.diff(part[order]) == 0 for part in (times, *keys)])
+    return order, is_replaced
+
+
+def are_ascending(times: Times, keys: NDArray[Any]) -> bool:
+    """Return True if rows are sorted by key and then strictly by time, which proves that none of them collide."""
+    is_later = times[1:] > times[:-1]
+    return bool(((keys[1:] > keys[:-1]) | ((keys[1:] == keys[:-1]) & is_later)).all())
+
+
+def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
+    """Give equal values equal numbers: the hash of bytes, the bits of a decimal as a DOUBLE, or the integer itself."""
+    if values.dtype.hasobject:
+        return np.fromiter(map(hash, values), np.int64, len(values))
+    if values.dtype.kind == "f":
+        return np.where(np.isnan(values), np.nan, values.astype(np.float64)).view(np.int64)
+    return values.astype(np.int64)
+
+
+def unit_that_keeps_apart(times_ns: Sequence[int], cluster: Precision) -> Precision | None:
+    """Return the coarsest unit in which these colliding times would all differ, or None if there is no such unit."""
+    # Only the part below the cluster's unit counts: two spellings of one time may have been read in different zones.
+    rests = [time % (10**9 // cluster.per_second) for time in times_ns]
+    finer = (unit for unit in (Precision.US, Precision.NS) if unit.per_second > cluster.per_second)
+    return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
+
+
+def advice_on_unit(present: Precision, finer: Precision, action: str) -> str:
+    """Explain a collision of times that only a finer unit keeps apart. `action` is such as "import the file"."""
+    return (
+        f"Their times differ only below the {_UNIT_NAMES[present]}, which is the unit of this cluster. "
+        f"To keep them all, {action} into a new cluster with the setting timestamp_precision: {finer.value}"
+    )
