@@ -41,7 +41,7 @@ from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
+from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import (
     ClockReport,
@@ -81,17 +81,23 @@ def node_report(
     reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
 ) -> Report:
-    """The fields that must be computed. `ClusterNode.report` adds those that its controllers have ready."""
-    state = cluster.state
+    """Build the fields that must be computed. `ClusterNode.report` adds those that its controllers have ready.
+
+    Entries are applied while the report is built. Callers rely on it to contain everything up to the `last_applied`
+    that it states, so these indexes are read before any state.
+    """
+    meta = cluster.member
+    members: list[RaftMember] = ([meta] if meta else []) + list(groups)
+    applied = {member.group: member.applied.index for member in members}
+    state = MetaState() if meta is None else meta.state
     now_ms = context.clock.now_ms()
-    members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
     awaited = sorted({node for member in members for node in member.raft.awaited_nodes})
     report = replace(
         _process_report(context, introductions),
-        groups=tuple(_group_report(member, move_targets, reachability) for member in members),
+        groups=tuple(_group_report(member, applied[member.group], move_targets, reachability) for member in members),
         waits_for=waits_for,
         awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
-        silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
+        silent_ms={} if meta is None else _silent_ms(meta, now_ms),
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
         cut_off_from=reachability.cut_off_from,
         links=_link_reports(reachability, members, now_ms),
@@ -366,7 +372,9 @@ def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
     return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
 
 
-def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: Reachability) -> GroupReport:
+def _group_report(
+    member: RaftMember, last_applied: LogIndex, move_targets: MoveTargets, reachability: Reachability
+) -> GroupReport:
     raft = member.raft
     membership = raft.membership
     voters = tuple(sorted(membership.voters)) if membership else ()
@@ -380,7 +388,7 @@ def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: R
         leader=raft.leader,
         term=raft.term,
         commit_index=raft.commit_index,
-        last_applied=member.applied.index,
+        last_applied=last_applied,
         last_index=raft.last_id.index,
         members=voters,
         learners=tuple(sorted(membership.learners)) if membership else (),
