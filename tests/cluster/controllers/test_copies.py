@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.copies import BUSY_POLL_MS, CopyController
 from iotdb_cluster.cluster.controllers.moves.copy_progress import (
     LAST_ROUND_BYTES,
     REFRESH_MS,
@@ -361,6 +361,41 @@ def test_a_copy_that_keeps_failing_is_a_warning_once_a_minute(world):
         warned_at += [(world.now_ms, each["reason"]) for each in logs if each["event"] == "move_copy_waits"]
     reason = str(OutcomeUnknown("no answer"))
     assert [(WARN_AFTER_MS, reason), (WARN_AFTER_MS + WARN_AGAIN_MS, reason)] == warned_at
+
+
+def times_of_requests(world, from_ms, to_ms):
+    """Let the controller check at its usual interval. Return the times at which it has called another node."""
+    times = []
+    for world.now_ms in range(from_ms, to_ms, BUSY_POLL_MS):
+        asked_before = len(world.source.digests)
+        world.look()
+        if len(world.source.digests) > asked_before:
+            times.append(world.now_ms)
+    return times
+
+
+@pytest.mark.parametrize("step", ["bulk", "other members", "behind the fence"])
+def test_a_request_that_keeps_failing_is_repeated_quickly_at_first_and_later_once_a_second(world, step):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.offer(1, pieces=1)
+    if step != "other members":
+        world.source.silent.add(7)
+    if step == "behind the fence":
+        world.book = world.book.report_copied(1)
+    times = times_of_requests(world, 0, 20_000)
+    assert list(range(0, 1_000, BUSY_POLL_MS)) == [time for time in times if time < 1_000]
+    assert 8 == sum(time >= 12_000 for time in times)
+
+
+def test_failures_before_the_fence_do_not_delay_the_copy_that_writers_wait_for(world):
+    world.book = MoveBook().plan(SOURCE, TARGET, [1])
+    world.source.offer(1, pieces=1)
+    world.source.silent.add(7)
+    world.now_ms = times_of_requests(world, 0, 10_000)[-1] + BUSY_POLL_MS
+    world.source.silent.clear()
+    world.book = world.book.report_copied(1)
+    world.look()
+    assert world.copies.install_of(1) is not None
 
 
 def test_a_replica_that_is_made_again_does_not_count_on_the_files_of_the_dropped_one(world, tmp_path):

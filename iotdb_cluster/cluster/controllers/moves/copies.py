@@ -1,13 +1,12 @@
 """Decides which files of moved slots this node copies next (docs/internals/moves.md, "Copies")."""
 
-from collections.abc import Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.drop_leftovers import check_install
-from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyFailures, CopyProgress, CopyStage
+from iotdb_cluster.cluster.controllers.moves.copy_progress import CopyFailures, CopyProgress, CopyStage, RetryBackoff
 from iotdb_cluster.cluster.controllers.moves.leftovers import MoveLeftovers
 from iotdb_cluster.cluster.controllers.moves.move_files import Fetch, MoveCopier, MoveSettings, Pace
 from iotdb_cluster.cluster.controllers.moves.sources import SourceChooser
@@ -132,9 +131,11 @@ class CopyController:
             if record.copied:
                 continue
             if progress.is_round_due(self._context.clock.now_ms()):
-                await self._attempt(record.move.number, self._copy_bulk(member, record))
+                await self._attempt(record.move.number, partial(self._copy_bulk, member, record), progress.bulk_retries)
             if progress.is_copied and member.raft.is_leader:
-                await self._attempt(record.move.number, self._ask_members(member, record))
+                await self._attempt(
+                    record.move.number, partial(self._ask_members, member, record), progress.member_retries
+                )
 
     def _progress_of(self, member: DataGroupMember, move: int) -> CopyProgress:
         progress = self.progress.get(move)
@@ -162,11 +163,11 @@ class CopyController:
             # A pull below calls this method again, which may take the later ones.
             if number in self._wanted_installs and number not in self._pulling:
                 group, step = self._wanted_installs.pop(number)
-                await self._attempt(number, self._copy_for_install(group, step))
+                await self._attempt(number, partial(self._copy_for_install, group, step), RetryBackoff())
         for record, member in self._incoming():
             progress = self._progress_of(member, record.move.number)
             if record.copied and progress.stage is not CopyStage.HAS_ALL and record.move.number not in self._pulling:
-                await self._attempt(record.move.number, self._copy_rest(member, record))
+                await self._attempt(record.move.number, partial(self._copy_rest, member, record), progress.rest_retries)
 
     async def _yield_to_urgent(self, move: int, is_for_install: bool) -> None:
         """Copy urgent files first. Raises `Busy` if the rest of this bulk has become urgent itself, or useless."""
@@ -200,12 +201,18 @@ class CopyController:
         if not self.is_copied(member, move):
             raise Busy(f"no majority of data group {member.group} has the files yet ({'; '.join(refusals)})")
 
-    async def _attempt(self, move: int, copy: Coroutine[Any, None, None]) -> None:
+    async def _attempt(self, move: int, step: Callable[[], Awaitable[None]], retries: RetryBackoff) -> None:
+        """Run one step of a copy, unless it has to pause after its earlier failures."""
+        clock = self._context.clock
+        if not retries.is_due(clock.now_ms()):
+            return
         try:
-            await copy
+            await step()
         except RequestError as refusal:
+            retries.note_failure(clock.now_ms())
             self._failures.note(move, str(refusal))
         else:
+            retries.note_success()
             self._failures.clear(move)
 
     async def _copy_bulk(self, member: DataGroupMember, record: MoveRecord) -> None:

@@ -29,6 +29,11 @@ WARN_AFTER_MS = 10_000
 
 WARN_AGAIN_MS = 60_000
 
+QUICK_RETRIES_MS = 1_000
+"""A step that fails is repeated without a pause for this long, because writers may be waiting for it."""
+
+LONGEST_RETRY_PAUSE_MS = 1_000
+
 
 class CopyStage(Enum):
     NEEDS_BULK = "needs the bulk"
@@ -53,6 +58,31 @@ class PlannedOffer:
 
 
 @dataclass(slots=True)
+class RetryBackoff:
+    """Decides when a step of a copy that keeps failing is attempted again.
+
+    The pause is a tenth of the time for which the step has been failing. So it makes no wait much longer than its cause
+    does, and a node that stays behind for minutes is asked only once a second.
+    """
+
+    _failing_since_ms: int | None = None
+    _retry_at_ms: int = 0
+
+    def is_due(self, now_ms: int) -> bool:
+        return self._failing_since_ms is None or now_ms >= self._retry_at_ms
+
+    def note_failure(self, now_ms: int) -> None:
+        if self._failing_since_ms is None:
+            self._failing_since_ms = now_ms
+        failing_ms = now_ms - self._failing_since_ms
+        pause_ms = 0 if failing_ms < QUICK_RETRIES_MS else min(failing_ms // 10, LONGEST_RETRY_PAUSE_MS)
+        self._retry_at_ms = now_ms + pause_ms
+
+    def note_success(self) -> None:
+        self._failing_since_ms = None
+
+
+@dataclass(slots=True)
 class CopyProgress:
     """One move into one replica. Only the thread that copies changes it, and any thread may read it.
 
@@ -69,6 +99,11 @@ class CopyProgress:
     copied_at: set[NodeId] = field(default_factory=set)
     """Other members of the target that have the bulk, as far as this leader knows."""
     ask_at_ms: int = 0
+    bulk_retries: RetryBackoff = field(default_factory=RetryBackoff)
+    member_retries: RetryBackoff = field(default_factory=RetryBackoff)
+    """For asking the other members of the target whether they have the bulk."""
+    rest_retries: RetryBackoff = field(default_factory=RetryBackoff)
+    """For the files behind the fence."""
 
     source: Node | None = None
     """The node that gave the bulk, unless a later file of it was damaged."""
