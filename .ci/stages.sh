@@ -3,7 +3,7 @@ set -u
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 export PYTHONUNBUFFERED=1 COLUMNS=120
 # The stage `install` provides every tool, so a skipped test means that something is missing.
-export PYTEST_ADDOPTS="--no-skips ${PYTEST_ADDOPTS:-}"
+export PYTEST_ADDOPTS="--no-skips --costs=10 ${PYTEST_ADDOPTS:-}"
 # Tests start hundreds of node processes. Without its bytecode, each would compile the whole project again.
 unset PYTHONDONTWRITEBYTECODE
 
@@ -50,6 +50,10 @@ tests_in() { # LOG OUTCOME: the sum over the summary lines of pytest.
   grep -E '^=+ .* in [0-9.]+s' "$1" | grep -oE "[0-9]+ ($2)" | awk '{ sum += $1 } END { print sum + 0 }'
 }
 
+cpu_seconds_of() { # NAME: adds up the output of `times`. It lacks processes that nobody waits for, such as detached nodes.
+  tr ', ' '.\n' < "$LOGS/$1.times" | LC_ALL=C awk -F m '{ sum += 60 * $1 + $2 } END { printf "%.0f", sum }'
+}
+
 require_stages() { # NAME...
   local name
   for name in "$@"; do
@@ -62,19 +66,22 @@ stage_begins() { :; } # NAME
 stage_ended() { :; }  # NAME RESULT SECONDS LOG
 
 declare -A RUNNING=() BEGUN_AT=()
-PASSED=0 FAILED=0 FAILURES=() TIMES=()
+PASSED=0 FAILED=0 CPU_SECONDS=0 FAILURES=() TIMES=()
 
 start_stage() { # NAME
   stage_begins "$1"
   BEGUN_AT[$1]=$EPOCHSECONDS
   : > "$LOGS/$1"
+  : > "$LOGS/$1.times"
+  local script="trap 'times > \"\$1\"' EXIT; ${COMMANDS[$1]}"
   # With a pipe, the stage would also wait for processes that it left behind.
-  timeout --kill-after=30 "${MINUTES[$1]}m" nice -n "${NICENESS[$1]:-0}" bash -c "${COMMANDS[$1]}" < /dev/null > "$LOGS/$1" 2>&1 &
+  timeout --kill-after=30 "${MINUTES[$1]}m" nice -n "${NICENESS[$1]:-0}" bash -c "$script" "$1" "$LOGS/$1.times" \
+    < /dev/null > "$LOGS/$1" 2>&1 &
   RUNNING[$1]=$!
 }
 
 finish_stage() { # NAME: shows its output until it ends. A stage without pytest counts as one test.
-  local name=$1 follower status result seconds good bad ended_at=""
+  local name=$1 follower status result seconds cpu_seconds good bad ended_at=""
   # A stage that has ended beside the others did so with its last output.
   [ -z "${NICENESS[$name]:-}" ] || kill -0 "${RUNNING[$name]}" 2> /dev/null || ended_at=$(stat -c %Y "$LOGS/$name")
   printf '\n==== %s: %s\n' "$name" "${COMMANDS[$name]}"
@@ -85,6 +92,9 @@ finish_stage() { # NAME: shows its output until it ends. A stage without pytest 
   unset "RUNNING[$name]"
   wait "$follower"
   seconds=$((${ended_at:-$EPOCHSECONDS} - BEGUN_AT[$name]))
+  cpu_seconds=$(cpu_seconds_of "$name")
+  CPU_SECONDS=$((CPU_SECONDS + cpu_seconds))
+  echo "$name took $seconds s, and $cpu_seconds s of CPU time"
   [ "$status" -eq 124 ] && echo "stopped after ${MINUTES[$name]} minutes"
   good=$(tests_in "$LOGS/$name" passed)
   bad=$(tests_in "$LOGS/$name" 'failed|error')
@@ -93,7 +103,7 @@ finish_stage() { # NAME: shows its output until it ends. A stage without pytest 
   else
     result=FAILED PASSED=$((PASSED + good)) FAILED=$((FAILED + (bad > 0 ? bad : 1))) FAILURES+=("$name")
   fi
-  TIMES+=("$(printf '%5d s  %-12s %s' "$seconds" "$name" "$result${NICENESS[$name]:+, beside the others}")")
+  TIMES+=("$(printf '%5d s  %5d s CPU  %-12s %s' "$seconds" "$cpu_seconds" "$name" "$result${NICENESS[$name]:+, beside the others}")")
   stage_ended "$name" "$result" "$seconds" "$LOGS/$name"
 }
 
@@ -120,7 +130,7 @@ run_stages() {
   done
   printf '\n==== times\n'
   printf '%s\n' "${TIMES[@]}"
-  printf '%5d s  in all\n' "$SECONDS"
+  printf '%5d s  %5d s CPU  in all\n' "$SECONDS" "$CPU_SECONDS"
   echo "$PASSED passed, $FAILED failed"
   [ "$FAILED" -eq 0 ] && [ "$PASSED" -gt 0 ]
 }

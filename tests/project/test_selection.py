@@ -20,7 +20,7 @@ def run_pytest(tmp_path):
     def run(*arguments, **files):
         for name, text in files.items():
             (tmp_path / f"{name}.py").write_text(f"import pytest\n{text}\n")
-        plugins = ["-p", "tests.selection", "-p", "pytest_timeout", "-p", "no:cacheprovider"]
+        plugins = ["-p", "tests.selection", "-p", "tests.costs", "-p", "pytest_timeout", "-p", "no:cacheprovider"]
         done = subprocess.run(
             [sys.executable, "-m", "pytest", "-c", PROJECT / "pyproject.toml", *plugins, *arguments, tmp_path],
             cwd=tmp_path,
@@ -106,3 +106,20 @@ def test_a_stage_without_tests_fails_also_with_workers(run_pytest):
     status, output = run_pytest(*ONE_WORKER, "-m", "slow", test_file="def test_it(): ...")
 
     assert status == pytest.ExitCode.NO_TESTS_COLLECTED, output
+
+
+COSTS = """
+import subprocess, sys, time
+
+def test_waits(): time.sleep(0.5)
+
+def test_has_a_busy_child():
+    subprocess.run([sys.executable, "-c", "import time\\nwhile time.process_time() < 0.3: pass"], check=True)
+"""
+
+
+def test_the_most_expensive_test_is_chosen_by_cpu_time_including_that_of_its_children(run_pytest):
+    status, output = run_pytest(*ONE_WORKER, "--costs=1", test_file=COSTS)
+
+    listed = output.partition("the most expensive tests")[2]
+    assert (0, True, False) == (status, "::test_has_a_busy_child" in listed, "test_waits" in listed), output

@@ -140,6 +140,16 @@ def test_a_stage_runs_beside_the_later_ones_and_its_result_counts(clone, status)
     assert clone.output.endswith(f"{2 - status} passed, {status} failed\n")
 
 
+def test_each_stage_prints_its_cpu_time_also_after_a_failure(clone):
+    """The stage writes what bash's `times` would write after minutes of work, in English and in German."""
+    busy = "times() { echo 0m0.900s 0m0.200s; echo 2m3,500s 1m0,600s; }; exit 1"
+
+    clone.run("two", TWO=busy, status=1)
+
+    assert re.search(r"(?m)^two took \d+ s, and 185 s of CPU time$", clone.output)
+    assert re.search(r"(?m)^ +\d+ s +185 s CPU +two +FAILED$", clone.output)
+
+
 @pytest.mark.parametrize("script", ["run", "long"])
 def test_the_real_stages_name_targets_of_the_makefile(script):
     targets = set(re.findall(r"(?m)^([a-z-]+):", (PROJECT / "Makefile").read_text()))
