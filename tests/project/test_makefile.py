@@ -102,14 +102,46 @@ def test_a_target_installs_the_extras_that_it_needs(make, command, extras):
     assert extras == re.findall(r"-e '\.\[(\w+)\]'", make("--dry-run", *command.split()).stdout)
 
 
-def pytest_commands(make, target):
-    return [shlex.split(line) for line in make("--dry-run", target).stdout.splitlines() if " -m pytest " in line]
+def pytest_commands(make, *arguments):
+    return [shlex.split(line) for line in make("--dry-run", *arguments).stdout.splitlines() if " -m pytest " in line]
+
+
+def paths_in(command, prefix=""):
+    """The paths of tests that a command names behind `prefix`."""
+    return [word.removeprefix(prefix) for word in command if word.startswith(f"{prefix}tests/")]
 
 
 def test_the_integration_tests_are_all_quick_tests_that_make_test_leaves_out(make):
     (units,) = pytest_commands(make, "test")
-    (others,) = pytest_commands(make, "test-integration")
+    others, expensive = pytest_commands(make, "test-integration")
 
-    assert [f"--ignore={word}" if word.startswith("tests/") else word for word in units] == others
-    assert [units, others] == pytest_commands(make, "check")[:2]
-    assert [units, others] == pytest_commands(make, "verify")[:2]
+    assert ([], paths_in(units)) == (paths_in(others), paths_in(others, "--ignore="))
+    assert ([], paths_in(units, "--ignore=")) == (paths_in(expensive, "--ignore="), paths_in(expensive))
+    assert 1 == len({tuple(word for word in command if "tests/" not in word) for command in (units, others, expensive)})
+    assert [units, others, expensive] == pytest_commands(make, "check")[:3]
+    assert [units, others, expensive] == pytest_commands(make, "verify")[:3]
+
+
+@pytest.mark.parametrize("subject", ["consensus", "storage", "membership"])
+def test_a_subject_selects_files_of_scenes_that_exist(make, subject):
+    (command,) = pytest_commands(make, "test-scenes", f"SUBJECT={subject}")
+
+    assert paths_in(command)
+    assert [] == [path for path in paths_in(command) if not (PROJECT / path).is_file()]
+
+
+def test_all_scenes_run_without_a_subject_and_none_with_an_unknown_one(make):
+    assert [["tests/sim"]] == list(map(paths_in, pytest_commands(make, "test-scenes")))
+
+    done = make("--dry-run", "test-scenes", "SUBJECT=raft")
+
+    assert 2 == done.returncode
+    assert "There is no subject 'raft'. Choose consensus, storage or membership" in done.stderr
+
+
+def test_the_help_begins_with_the_commands_that_a_newcomer_needs(make):
+    first, others = make("help").stdout.split("\nOther targets")
+
+    commands = re.findall(r"(?m)^  (make \w+|\S+)", first)
+    assert ["make run", "make test", "make check", ".ci/run", ".ci/long"] == commands
+    assert "make clean" in others
