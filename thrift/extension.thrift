@@ -57,6 +57,8 @@ struct Introduction {
   21: optional string zone
   /** from a joining node: the member whose place it takes */
   22: optional i32 replaces
+  /** from a joining node: it will have the members removed that it replaces; this counts from format 11 on */
+  23: optional bool removes_replaced
   /** from format 5 on: less than twice disk_reserve_mb is free */
   30: optional bool is_disk_low
 }
@@ -429,7 +431,7 @@ service MetaExtension extends cluster.TSMetaService {
 
   /**
    * From format 6 on: the identifiers with which a new node gets the best place for its zone. `addNode` answers
-   * IDENTIFIER_CONFLICT for a worse one. Of the introduction, only node, zone and replaces count.
+   * IDENTIFIER_CONFLICT for a worse one. Of the introduction, only node, zone, replaces and removes_replaced count.
    */
   IdentifierRange findPlace(1: Introduction introduction)
 

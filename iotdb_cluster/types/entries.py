@@ -69,6 +69,8 @@ class EntryKind(IntEnum):
     """Meta log: the tag keys of many paths are claimed or freed."""
     HISTORY_ORDER = 45
     """Meta log: a person has asked to order the history of earlier releases by series."""
+    TAKEOVER = 46
+    """Meta log: a new node takes its place on the ring, and the members that it replaces begin to leave."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -114,6 +116,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.REPLACEMENT: FORMAT_9,
     EntryKind.TAG_KEY_CHANGES: FORMAT_9,
     EntryKind.HISTORY_ORDER: FORMAT_10,
+    EntryKind.TAKEOVER: FORMAT_11,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

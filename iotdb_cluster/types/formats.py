@@ -158,6 +158,8 @@ class Feature(Enum):
     AGGREGATES_WITH_VALUES = FORMAT_10, "aggregates of scans that skip the rows of other measurements"
     COPIES_IN_STEPS = FORMAT_10, "replicas that are incomplete until the last step of their copy"
 
+    TAKEOVERS = FORMAT_11, "replacements in which the new node never votes beside the old one"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -35,6 +35,8 @@ class Introduction:
     """The setting `zone`."""
     replaces: NodeId | None = None
     """From a joining node: the member whose place it takes."""
+    removes_replaced: bool | None = None
+    """From a joining node: True if it will have the members removed that it replaces."""
     is_disk_low: bool | None = None
     """Less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`."""
     refusal: str | None = None

@@ -14,7 +14,8 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
-from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change
+from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change, checked_takeover
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, remove_node_payload, replicas_payload
@@ -98,6 +99,8 @@ class Model:
     successor: int | None = None
     """The node by which the operator replaces the full one."""
     without: str | None = None
+    takes_over: bool = False
+    """True for format 11, in which the successor and the full node change places in one entry."""
 
     def initial(self):
         nodes = [_node(10 * number) for number in range(1, self.node_count + 1)]
@@ -123,7 +126,7 @@ class Model:
                 yield f"replicas {count}", state.with_roster(after)
 
     def replacing(self, state):
-        """As `iotdb-cluster replace`, which removes the old node once the new one is on the ring."""
+        """As `iotdb-cluster replace`, which removes the old node when the new one gets its place on the ring."""
         roster = state.roster
         if self.successor is None or self.full not in roster.staying:
             return
@@ -131,6 +134,11 @@ class Model:
             yield "the full node is stopped", state._replace(dead=frozenset({self.full}))
         elif roster.node(self.successor) is None:
             yield "the successor is added", state.with_roster(roster.after_adding(_node(self.successor)))
+        elif self.takes_over:
+            successions = Successions().after_arrival(self.successor, frozenset({self.full}))
+            with suppress(*REFUSALS):
+                takeover = checked_takeover(Takeover(self.successor), successions, roster, MoveBook(), state.live)
+                yield "the successor takes over", state.with_roster(successions.roster_after(takeover, roster, INDEX))
         elif self.successor in roster.staying:
             with suppress(*REFUSALS):
                 checked_change(remove_node_payload(_node(self.full)), roster, MoveBook(), state.live)
@@ -150,7 +158,10 @@ class Model:
 
     def due_membership(self, state, sources):
         relieving = frozenset() if self.without == "successor_overtakes" else frozenset({self.successor})
-        return next_meta_membership(state.roster, state.roster.membership, state.live, sources, state.dead, relieving)
+        successors = frozenset({self.successor} if self.takes_over else ())
+        return next_meta_membership(
+            state.roster, state.roster.membership, state.live, sources, state.dead, relieving, successors=successors
+        )
 
     def group_leaders(self, state):
         for header, members in state.groups:

@@ -21,8 +21,9 @@ def test_fewer_replicas_end_the_removal_even_if_the_leaving_node_dies():
 
 
 @pytest.mark.slow
-def test_a_successor_of_the_full_node_ends_the_removal():
-    check_ends_safely(Model(5, full=20, slow=40, successor=25))
+@pytest.mark.parametrize("takes_over", [False, True], ids=["format 10", "format 11"])
+def test_a_successor_of_the_full_node_ends_the_removal(takes_over):
+    check_ends_safely(Model(5, full=20, slow=40, successor=25, takes_over=takes_over))
 
 
 @pytest.mark.long
@@ -31,6 +32,7 @@ def test_a_successor_of_the_full_node_ends_the_removal():
 def test_both_ways_out_work_wherever_the_full_node_and_the_slow_group_are(full, slow):
     check_ends_safely(Model(5, full, slow, replica_counts=(2,)))
     check_ends_safely(Model(5, full, slow, successor=full + 5))
+    check_ends_safely(Model(5, full, slow, successor=full + 5, takes_over=True))
 
 
 @pytest.mark.long
@@ -39,8 +41,9 @@ def test_a_successor_may_stand_elsewhere_on_the_ring():
 
 
 @pytest.mark.long
-def test_the_replicas_may_be_lowered_during_a_replacement():
-    check_ends_safely(Model(4, full=20, slow=30, replica_counts=(2,), successor=25))
+@pytest.mark.parametrize("takes_over", [False, True], ids=["format 10", "format 11"])
+def test_the_replicas_may_be_lowered_during_a_replacement(takes_over):
+    check_ends_safely(Model(4, full=20, slow=30, replica_counts=(2,), successor=25, takes_over=takes_over))
 
 
 @pytest.mark.parametrize(

@@ -201,7 +201,7 @@ def test_a_successor_that_restarts_goes_on_with_the_removal():
     node = scene.nodes[0]
     lost = me(node)
     scene.start_without_volume(node)
-    scene.until(lambda: scene.is_known(node))
+    scene.until(lambda: node.node.cluster.state.is_awaiting_takeover(me(node).identifier))
     node.crash(power_loss=True)
     scene.run_ms(3_000)
     assert lost.identifier in scene.growing.roster().staying
@@ -258,7 +258,7 @@ def test_a_volume_that_comes_back_in_time_calls_the_replacement_off():
     scene = AutoScene().filled()
     node, before = scene.nodes[0], scene.members_now()
     volume = scene.start_without_volume(node)
-    scene.until(lambda: scene.is_known(node))
+    scene.until(lambda: me(node).identifier in scene.growing.roster().membership.learners)
     scene.mount(node, volume)
     scene.balanced()
     assert before == scene.members_now()
@@ -290,7 +290,7 @@ def test_a_volume_that_comes_back_too_late_keeps_its_files_and_can_join_again():
 @pytest.mark.long
 @pytest.mark.parametrize("seed", ["a", "b", "c", "d"])
 def test_an_empty_directory_replaces_both_a_leaving_node_and_its_lost_successor(seed):
-    """The volume came back after REMOVE_NODE. Its node cannot leave, because its groups wait for the successor."""
+    """The volume came back after the takeover. Its node cannot leave, because its groups wait for the successor."""
     scene = AutoScene(seed=seed).filled()
     node = scene.nodes[0]
     first = me(node)

@@ -157,9 +157,8 @@ class ControlLoop:
         moving = self._planner.moving_headers(meta, roster)
         caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
         relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
-        due = next_meta_membership(
-            roster, membership, caught_up, moving, silent, relieving, self._context.stalled_nodes
-        )
+        stalled, successors = self._context.stalled_nodes, meta.state.successions.successors
+        due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving, stalled, successors)
         if due is not None:
             _change_membership(meta, due)
         return due is None

@@ -19,6 +19,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, read_pi
 from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.replacements import ReplacementStep
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.generations import named_generations
@@ -114,7 +115,9 @@ class HistoryOrder:
         return Payload(EntryKind.HISTORY_ORDER, encode_record(self))
 
 
-NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers | ReplacementStep
+NodeChange = (
+    NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers | ReplacementStep | Takeover
+)
 SlotStep = PlacementStep | Intent | Progress
 MetaChange = (
     NewMembership
@@ -196,5 +199,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(partial(read_record, HistoryOrder), "HISTORY_ORDER", body)
         case EntryKind.REPLACEMENT:
             return read_all(partial(read_record, ReplacementStep), "REPLACEMENT", body)
+        case EntryKind.TAKEOVER:
+            return read_all(partial(read_record, Takeover), "TAKEOVER", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

@@ -9,9 +9,10 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.metagroup.databases.time_base import KnownBase
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ContinuousQueryStep
-from iotdb_cluster.cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
+from iotdb_cluster.cluster.metagroup.entries import DatabasePlan, MetaChange, decode_change, format_needed
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import nodes_named_by
-from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
+from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change, checked_takeover
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.snapshot import MetaImage, decode_image, encode_image
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.raft import effects as fx
@@ -107,9 +108,9 @@ class MetaGroupMember(RaftMember):
             try:
                 payload = _payload(data)
                 # A committed entry that cannot be decoded would stop every node.
-                decode_change(payload.kind, payload.body)
-                if payload.kind in (EntryKind.REMOVE_NODE, EntryKind.REPLICAS):
-                    judged = self.context.runtime.run_in_turn(partial(self._checked_change, payload))
+                change = decode_change(payload.kind, payload.body)
+                if payload.kind in (EntryKind.REMOVE_NODE, EntryKind.TAKEOVER, EntryKind.REPLICAS):
+                    judged = self.context.runtime.run_in_turn(partial(self._checked_change, payload, change))
                     payload = await judged.within(deadline)
             except NotLeader:
                 raise
@@ -148,8 +149,8 @@ class MetaGroupMember(RaftMember):
         if change.role is fx.Role.LEADER and self.raft.last_id == BEFORE_FIRST:
             self._listener.propose_bootstrap()
 
-    def _checked_change(self, payload: Payload) -> Payload:
-        """Return the entry of a removal or a number of replicas. Raises an error if too few nodes are alive for it."""
+    def _checked_change(self, payload: Payload, change: MetaChange | None) -> Payload:
+        """Return the entry of a removal, a takeover or a number of replicas. Raises if too few nodes are alive."""
         now_ms = self.context.clock.now_ms()
         window_ms = self.context.settings.election_timeout_max_ms
         if not self.raft.is_leader or self.state.roster is None:
@@ -158,7 +159,10 @@ class MetaGroupMember(RaftMember):
             raise LeaderTooNew("the meta group has a new leader, which does not know yet who is alive: ask again")
         live = {peer for peer, seen in self.raft.progress.items() if seen.last_contact_ms > now_ms - window_ms}
         live.add(self.raft.me)
-        return checked_change(payload, self.state.roster, self.state.moves, frozenset(live), self.context.stalled_nodes)
+        facts = (self.state.roster, self.state.moves, frozenset(live), self.context.stalled_nodes)
+        if isinstance(change, Takeover):
+            return checked_takeover(change, self.state.successions, *facts).payload()
+        return checked_change(payload, *facts)
 
     async def catch_up(self, deadline: Deadline) -> None:
         """Wait until this member has applied all that was acknowledged before.
@@ -233,6 +237,7 @@ _OWN_KINDS = frozenset(
     {
         EntryKind.ADD_NODE,
         EntryKind.REMOVE_NODE,
+        EntryKind.TAKEOVER,
         EntryKind.NODE_ZONE,
         EntryKind.REPLICAS,
         EntryKind.GROUP_MEMBERS,

@@ -21,6 +21,7 @@ from iotdb_cluster.cluster.metagroup.entries import HistoryOrder
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.cluster.metagroup.membership.zones import Zones
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
@@ -58,6 +59,7 @@ UNKNOWN_DATABASES_SECTION = "unknown databases"
 MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
+SUCCESSIONS_SECTION = "successions"
 REPLACEMENTS_SECTION = "replacements"
 HISTORY_ORDER_SECTION = "history order"
 PIPES_SECTION = "pipes"
@@ -118,6 +120,7 @@ def encode_state(state: MetaState) -> bytes:
         NAMED_DELETES_SECTION: state.pipes.encode_deletes(),
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
+        SUCCESSIONS_SECTION: bool(state.successions.records) and state.successions.encode(),
         REPLACEMENTS_SECTION: bool(state.replacements) and each(state.replacements, encode_record),
         HISTORY_ORDER_SECTION: state.orders_earlier_history and encode_record(HistoryOrder(is_wanted=True)),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
@@ -183,6 +186,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, roster=replace(state.roster, table=table), placement=placement)
     if name == ZONES_SECTION:
         return replace(state, zones=read_all(Zones.read, name, data))
+    if name == SUCCESSIONS_SECTION:
+        return replace(state, successions=read_all(Successions.read, name, data))
     if name == REPLACEMENTS_SECTION:
         return replace(state, replacements=read_all(partial(read_records, Replacement), name, data))
     if name == HISTORY_ORDER_SECTION:

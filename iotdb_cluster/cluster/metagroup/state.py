@@ -73,6 +73,7 @@ from iotdb_cluster.cluster.metagroup.jobs import JobDropped, JobReported, Jobs, 
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after_progress
 from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement, ReplacementStep, after_replacement_step
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone, Zones
 from iotdb_cluster.errors import (
     ChangeRunning,
@@ -134,6 +135,7 @@ class MetaState:
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
+    successions: Successions = field(default_factory=Successions)
     replacements: tuple[Replacement, ...] = ()
     """The automatic replacement that nobody has confirmed yet, if there is one."""
     orders_earlier_history: bool = False
@@ -199,6 +201,10 @@ class MetaState:
 
     def node(self, identifier: NodeId) -> Node | None:
         return None if self.roster is None else self.roster.node(identifier)
+
+    def is_awaiting_takeover(self, identifier: NodeId) -> bool:
+        """Return True if the node has joined in order to replace members, and has not taken their place yet."""
+        return self.roster is not None and self.successions.is_awaiting_takeover(identifier, self.roster)
 
     def members_of(self, header: NodeId) -> tuple[Node, ...]:
         """The nodes of a data group, in the order in which to ask them: header, other members, future members.
@@ -296,7 +302,8 @@ class MetaState:
         if self.roster and state.roster and self.roster.staying != state.roster.staying:
             state = replace(state, placement=state.placement.after_ring_change())
         if state.roster is not None and state.roster is not self.roster:
-            state = replace(state, zones=state.zones.limited_to(state.roster))
+            zones = state.zones.limited_to(state.roster)
+            state = replace(state, zones=zones, successions=state.successions.limited_to(state.roster))
         return replace(state, applied=entry.index), outcome
 
     def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
@@ -354,6 +361,9 @@ class MetaState:
                 return replace(self, zones=self.zones.after_zone(change, roster))
             case NodeRemoval(node, is_urgent):
                 return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
+            case Takeover():
+                self.require(Feature.TAKEOVERS)
+                return replace(self, roster=self.successions.roster_after(change, roster, index, self._moving))
             case ReplicaCount(count):
                 may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
                 roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
@@ -482,7 +492,11 @@ class MetaState:
         if arrival is None:
             return replace(self, roster=after)
         self.require(Feature.ZONES)
-        return replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
+        state = replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
+        if not arrival.takes_over or after is roster:
+            return state
+        self.require(Feature.TAKEOVERS)
+        return replace(state, successions=self.successions.after_arrival(node.identifier, arrival.replaced))
 
     def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
         self._check_progress(progress)

@@ -8,7 +8,7 @@ from iotdb_cluster.types.precision import Precision
 
 _ALIKE = (
     "cluster_id", "seed_list", "blind", "replica_num", "slot_count", "hash_seed", "cluster_name", "release",
-    "client_port", "time_ms", "is_disk_low", "refusal", "removed_at", "replaces",
+    "client_port", "time_ms", "is_disk_low", "refusal", "removed_at", "replaces", "removes_replaced",
 )  # fmt: skip
 """The fields that an introduction and its struct have in the same form."""
 

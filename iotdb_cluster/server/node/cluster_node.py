@@ -268,6 +268,7 @@ class ClusterNode:
         """Read the directory and make its groups; raises `StartRefused` or `Corruption`."""
         self._options = options
         self.introductions.replaces = options.replaces
+        self.introductions.removes_replaced = options.removes_replaced or options.is_auto
         try:
             self._open()
         except Corruption as damage:
@@ -337,9 +338,10 @@ class ClusterNode:
             return
         if not self.cluster.state.is_bootstrapped and self.identity.cluster_id is None:
             await self._enter_cluster()
-        predecessors = Predecessors(
-            self.context, self.cluster, self.group_client, self, self._options, self._remove_member
+        changes = NodeChanges(
+            self.context, self.cluster, self.group_client, self.introductions, self._controllers.loop.reachability
         )
+        predecessors = Predecessors(self.context, self.cluster, self.group_client, self, self._options, changes)
         await self._controllers.membership.run(self._end, predecessors)
 
     async def _enter_cluster(self) -> None:
@@ -356,12 +358,6 @@ class ClusterNode:
                 raise
             self.waits_for = {}
             await joiner.run(self._end)
-
-    async def _remove_member(self, member: Node) -> int:
-        changes = NodeChanges(
-            self.context, self.cluster, self.group_client, self.introductions, self._controllers.loop.reachability
-        )
-        return await changes.remove(*member.meta_address, member.identifier, self.context.me.ip)
 
     def set_obstacle(self, obstacle: str | None) -> None:
         if obstacle is not None and obstacle != self._obstacle:

@@ -4,10 +4,13 @@ The called node proposes the change to the meta log, and watches its own copy of
 change is in the log, it does not depend on this node.
 """
 
+import structlog
+
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.metagroup.member import plan_of
-from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
+from iotdb_cluster.cluster.metagroup.membership.zones import Arrival, arrival_of, named_by
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -25,7 +28,7 @@ from iotdb_cluster.errors import NotReady, RequestError, StatusCode
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
 from iotdb_cluster.server.requests.audit import audited
-from iotdb_cluster.server.requests.removal_room import check_room
+from iotdb_cluster.server.requests.removal_room import check_room, is_alive
 from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.storage.slots.zones import Place, best_range, is_best_place
@@ -34,6 +37,8 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.zones import zone_of
+
+log = structlog.get_logger()
 
 RETRY_MS = 500
 """Maximum time before a change that has to wait is tried again."""
@@ -75,6 +80,9 @@ class NodeChanges:
                 # A node that is removed while it joins learns that by `hello`. With a new identifier, it would join
                 # again.
                 return ASK_AGAIN if registered == new or is_entered else IDENTIFIER_CONFLICT, None
+            if self._cluster.state.is_awaiting_takeover(new.identifier):
+                # The next step is that of the new node, so it must not be kept waiting for this response.
+                return ASK_AGAIN, None
             # Wait until a new cluster is set up. Its leader does not know the format of an added node yet, so that node
             # would keep the cluster in format 2.
             if registered is None and not is_entered and not self._cluster.state.is_being_set_up:
@@ -84,9 +92,12 @@ class NodeChanges:
                 payload = _addition(self._cluster.state, peer)
                 if payload is None and is_current:
                     return IDENTIFIER_CONFLICT, None
+                if is_current:
+                    await self._check_inherited(peer)
                 try:
-                    if payload is None:
-                        # This node may be behind, and another one may have entered the identifier already.
+                    if payload is None or (peer.removes_replaced and not is_current):
+                        # This node may be behind. Another one may have entered the identifier already. And an old
+                        # format or an old roster would let a successor join as a plain voter.
                         await self._cluster.catch_up(deadline)
                         is_current = True
                         continue
@@ -102,7 +113,7 @@ class NodeChanges:
         """The identifiers with which a new node gets the best place for its zone."""
         state = self._cluster.ready_state()
         assert state.roster is not None, "a cluster with a table has a roster"
-        roster, arrival = state.roster, arrival_of(new, state.roster)
+        roster, arrival = state.roster, _arrival(state, state.roster, new)
         ring = state.zones.planned_ring(roster, arrival.replaced)
         return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
@@ -154,6 +165,26 @@ class NodeChanges:
             return False
         return True
 
+    async def take_over(self) -> None:
+        """Ask once that this node, a successor, takes the place of its predecessors. Raises why that is refused.
+
+        If another change must end first, nothing happens, and the caller asks again later.
+        """
+        state, me = self._cluster.state, self._context.me
+        assert state.roster is not None, "a successor knows its cluster"
+        replaced = state.successions.predecessors_of(me.identifier)
+        predecessors = [node for node in state.nodes if node.identifier in replaced]
+        try:
+            after = state.successions.roster_after(Takeover(me.identifier, is_urgent=True), state.roster, state.applied)
+            for node in predecessors:
+                await check_room(self._context, self._reachability, state, node, after)
+            names = ", ".join(map(str, predecessors))
+            await self._enter("RemoveNode", names, Takeover(me.identifier).payload(), me.ip, self._deadline())
+        except RequestError as error:
+            if error.code != StatusCode.STILL_EXECUTING_STATUS:
+                raise
+            log.info("takeover_waits", reason=error.message)
+
     async def set_replicas(self, count: int, address: str) -> None:
         """Log how many members each data group should have. Raises why that can't be changed now."""
         await self._enter("SetReplicas", count, replicas_payload(count), address, self._deadline())
@@ -186,6 +217,23 @@ class NodeChanges:
             raise RequestError(f"{new} can't join: {fault}")
         return peer
 
+    async def _check_inherited(self, new: Introduction) -> None:
+        """Raise `RequestError` if a new node would also replace a running node that nobody has named.
+
+        That happens if the named node takes part in a replacement that is still making progress.
+        """
+        state, context = self._cluster.state, self._context
+        roster = state.roster
+        assert roster is not None, "a cluster that adds nodes has a roster"
+        inherited = _arrival(state, roster, new).replaced - named_by(new, roster) - roster.leaving
+        for node in roster.nodes:
+            if node.identifier in inherited and await is_alive(context, node):
+                raise RequestError(
+                    f"{new.node} can't join now: the node that it would replace takes part in another replacement, "
+                    f"together with {node}, which is running. Wait until that replacement is done. To replace both "
+                    f"nodes, stop {node} first"
+                )
+
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
         """The node to remove, if several have one address: the one that is named, else one that does not answer."""
         named = [node for node in nodes if node.identifier == identifier]
@@ -208,10 +256,14 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
     roster, node = state.roster, new.node
     if roster is None or not supports(state.format, Feature.ZONES):
         return add_node_payload(node)
-    arrival = arrival_of(new, roster)
+    arrival = _arrival(state, roster, new)
     ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
     is_best = is_best_place(ring, place, roster.table.replica_num, arrival.predecessor(roster))
     return arrival.payload(node) if is_best else None
+
+
+def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
+    return arrival_of(new, roster, state.successions if supports(state.format, Feature.TAKEOVERS) else None)
 
 
 def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:

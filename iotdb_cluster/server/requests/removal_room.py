@@ -17,16 +17,19 @@ CERTAIN_SHARE = 0.9
 """The sizes in the meta log may be a tenth too high."""
 
 
-async def check_room(context: Context, reachability: Reachability, state: MetaState, removed: Node) -> None:
+async def check_room(
+    context: Context, reachability: Reachability, state: MetaState, removed: Node, after_takeover: Roster | None = None
+) -> None:
     """Raise `DiskNearlyFull` if a node would take no writes any more, or `ChangeRunning` if that is not certain yet.
 
     A dead node passes. Its groups lack a replica, and each one that fits is a gain.
+    If a successor replaces the node, `after_takeover` is the roster in which that successor has its place.
     """
     roster = state.roster
     if roster is None or removed.identifier not in roster.staying:
         return
-    missing = _missing_mb(context, reachability, state, roster, removed)
-    if not missing or not await _is_alive(context, removed):
+    missing = _missing_mb(context, reachability, state, after_takeover or roster, removed)
+    if not missing or not await is_alive(context, removed):
         return
     if roster.change_under_way or state.moves.records or state.placement.due:
         if context.stalled_nodes == {removed.identifier}:
@@ -58,7 +61,8 @@ def _missing_mb(
     return missing
 
 
-async def _is_alive(context: Context, node: Node) -> bool:
+async def is_alive(context: Context, node: Node) -> bool:
+    """Return True if the node itself responds at its address, and not another node that has the address now."""
     if node == context.me:
         return True
     try:

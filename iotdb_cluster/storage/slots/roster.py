@@ -159,6 +159,37 @@ class Roster:
             return self._without(frozenset({identifier}))
         return replace(self, leaving=self.leaving | {identifier})
 
+    def after_takeover(
+        self,
+        successor: NodeId,
+        predecessors: frozenset[NodeId],
+        index: LogIndex,
+        *,
+        is_urgent: bool,
+        moving: str | None = None,
+    ) -> "Roster":
+        """Apply a TAKEOVER: the predecessors begin to leave, and their joining successor gets its place on the ring.
+
+        The successor is still a learner of the meta group. Its own data group starts with the nodes that stay.
+        The errors, `is_urgent` and `moving` are as in `after_removing`.
+        """
+        node = self.node(successor)
+        if node is None or successor not in self.membership.learners:
+            raise ChangeRunning(f"node {successor} is not a learner yet: try again when it is")
+        remaining = len(set(self.staying) - predecessors) + 1
+        if remaining < self.table.replica_num:
+            raise MetadataRefused(
+                f"{node} replaces several nodes, and {remaining} nodes are too few for {self.table.replica_num} "
+                "replicas: add a node, or lower the number of replicas"
+            )
+        under_way = self.change_under_way or moving
+        if under_way is not None and not is_urgent:
+            raise ChangeRunning(f"{under_way}: try again when that is done")
+        roster = self
+        for predecessor in sorted(predecessors):
+            roster = roster._after_removing(predecessor)
+        return roster._with_ring_place(node, index, without=roster.leaving)
+
     def after_replicas(
         self, count: int, index: LogIndex, *, moving: str | None = None, may_relieve: bool = False
     ) -> "Roster":
@@ -198,10 +229,12 @@ class Roster:
         gone = before - membership.members
         return roster._without(gone, index) if gone else roster
 
-    def _with_ring_place(self, node: Node, index: LogIndex) -> "Roster":
+    def _with_ring_place(self, node: Node, index: LogIndex, without: frozenset[NodeId] = frozenset()) -> "Roster":
+        """Put a joining node on the ring. The first members of its new group skip the nodes in `without`."""
         table = self.table.with_node(node).at(index)
         joining = tuple(other for other in self.joining if other != node)
-        groups = sorted((*self.groups, _bootstrapped(table, node)), key=lambda record: record.header.identifier)
+        new_group = _bootstrapped(table, node, without)
+        groups = sorted((*self.groups, new_group), key=lambda record: record.header.identifier)
         return replace(self, table=table, joining=joining, groups=tuple(groups))
 
     def _without(self, gone: frozenset[NodeId], index: LogIndex | None = None) -> "Roster":
@@ -229,6 +262,7 @@ class Roster:
         return replace(self, groups=tuple(newer if each is record else each for each in self.groups))
 
 
-def _bootstrapped(table: PartitionTable, node: Node) -> GroupRecord:
-    members = frozenset(member.identifier for member in table.group_of(node.identifier))
+def _bootstrapped(table: PartitionTable, node: Node, without: frozenset[NodeId] = frozenset()) -> GroupRecord:
+    ring = [header for header in table.headers if header not in without]
+    members = frozenset(identifiers_from(ring, node.identifier, table.replica_num))
     return GroupRecord(node, initial_members=members, members=members)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
+from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode
 from iotdb_cluster.pending import Pending, drive
@@ -21,7 +22,7 @@ from iotdb_cluster.server.requests.node_changes import (
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.storage.slots.table import PartitionTable
-from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_10, NEWEST_FORMAT
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -56,6 +57,10 @@ class Asked:
         table = PartitionTable.initial(INITIAL_MEMBERS, replica_num=3, slot_count=30)
         self.roster: Roster | None = Roster.bootstrapped(table)
         self.entered = 0
+        self.format = NEWEST_FORMAT
+        """The format as far as this node has applied the meta log."""
+        self.last_plan = b""
+        self.introduction = {"replaces": None, "removes_replaced": None}
         self.missed: Change = lambda roster: roster
         """What the meta log has and this node has not applied yet."""
         self._news = list(news)
@@ -73,7 +78,9 @@ class Asked:
             roster=self.roster,
             node=state.node,
             zones=state.zones,
-            format=NEWEST_FORMAT,
+            successions=state.successions,
+            is_awaiting_takeover=state.is_awaiting_takeover,
+            format=self.format,
             is_being_set_up=False,
             placement=state.placement,
             moves=state.moves,
@@ -95,13 +102,15 @@ class Asked:
     async def catch_up(self, deadline: Deadline) -> None:
         assert self.roster is not None
         self.roster = self.missed(self.roster)
+        self.format = NEWEST_FORMAT
 
     async def _believe(self, new: Node, deadline: Deadline) -> Any:
         """Whoever it is, it answers at its address."""
-        return SimpleNamespace(node=new, zone="", replaces=None)
+        return SimpleNamespace(node=new, zone="", **self.introduction)
 
     async def _execute(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
         self.entered += 1
+        self.last_plan = plan
         if self._refusal is not None:
             raise self._refusal
 
@@ -120,6 +129,14 @@ def test_a_node_that_joined_is_told_so() -> None:
     asked = Asked(joins, arrives)
     assert AGREE == asked.add()
     assert 1 == asked.entered
+
+
+def test_a_node_that_is_behind_does_not_add_a_successor_as_a_plain_voter() -> None:
+    asked = Asked(joins)
+    asked.format = FORMAT_10
+    asked.introduction = {"replaces": 3, "removes_replaced": True}
+    asked.add()
+    assert decode_change(asked.last_plan[1], asked.last_plan[2:]).arrival.takes_over
 
 
 def test_a_node_that_still_joins_when_time_is_over_asks_again() -> None:

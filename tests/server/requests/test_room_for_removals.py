@@ -17,13 +17,14 @@ from iotdb_cluster.storage.slots.placement import Placement
 from iotdb_cluster.storage.slots.roster import Roster
 from iotdb_cluster.storage.slots.table import PartitionTable
 from iotdb_cluster.types.helpers.sizes import MIB
-from tests.storage.slots.rosters import node
+from iotdb_cluster.types.membership import Membership
+from tests.storage.slots.rosters import ids, node
 
 RESERVE_MB = 8
 ALIVE = SimpleNamespace(node=node(4))
 
 
-def refusal(free_mb, response, stalled=(), moves=()):
+def refusal(free_mb, response, stalled=(), moves=(), successor=None):
     """Node 1 must copy 100 MB when node 4 is removed. `response` is what `hello` gets at the address of node 4."""
     table = PartitionTable.initial(map(node, (1, 2, 3, 4)), replica_num=3, slot_count=SLOT_COUNT)
     name = next(name for name in map("root.hall{}".format, range(99)) if table.header_of(slot_of(name)) == 2)
@@ -33,11 +34,21 @@ def refusal(free_mb, response, stalled=(), moves=()):
     context = Mock(settings=Settings(disk_reserve_mb=RESERVE_MB), stalled_nodes=frozenset(stalled))
     context.peers.introduce = AsyncMock(side_effect=[response])
     spare = {identifier: (mb - 2 * RESERVE_MB) * MIB for identifier, mb in free_mb.items()}
+    after_takeover = None
+    if successor is not None:
+        learning = Membership(table.identifiers, ids(successor))
+        joined = state.roster.after_adding(node(successor)).after_membership(learning, 5)
+        after_takeover = joined.after_takeover(successor, ids(4), 6, is_urgent=True)
     try:
-        drive(check_room(context, Mock(spare_bytes=lambda *_: spare), state, node(4)), MonotonicClock())
+        work = check_room(context, Mock(spare_bytes=lambda *_: spare), state, node(4), after_takeover)
+        drive(work, MonotonicClock())
     except DiskNearlyFull as error:
         return error.message
     return None
+
+
+def test_the_successor_of_a_living_node_needs_room_for_its_data():
+    assert "10.0.0.1:9005 lacks 88 MB" in refusal({5: 20}, ALIVE, successor=5)
 
 
 def test_the_refusal_names_only_the_node_that_needs_room():

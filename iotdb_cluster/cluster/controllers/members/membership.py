@@ -21,16 +21,23 @@ def next_meta_membership(
     silent: Nodes = frozenset(),
     relieving: Nodes = frozenset(),
     stalled: Nodes = frozenset(),
+    successors: Nodes = frozenset(),
 ) -> Membership | None:
     """The next membership of the meta group, if any. It changes the role of one node.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
     `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
-    replace one of them. `stalled` are the members that answer, but cannot catch up.
+    replace one of them. `stalled` are the members that answer, but cannot catch up. `successors` are the nodes that
+    get their place on the ring by a takeover, and must not vote before it.
+
+    A leaving node loses its vote before any other node gains one.
     """
     leaving = sorted(current.voters & roster.leaving)
     if leaving and len(current.voters) > 1:
         return Membership(current.voters - {leaving[0]}, current.learners | {leaving[0]})
+    took_over = sorted(current.learners.intersection(roster.staying, caught_up))
+    if took_over:
+        return Membership(current.voters | {took_over[0]}, current.learners - {took_over[0]})
     done = {
         learner
         for learner in current.learners
@@ -45,7 +52,7 @@ def next_meta_membership(
     is_calm = not moving and roster.change_under_way is None
     for node in roster.joining:
         identifier = node.identifier
-        if identifier not in arriving or identifier not in caught_up:
+        if identifier not in arriving or identifier not in caught_up or identifier in successors:
             continue
         # A stalled node may count as dead, but it must never hold up the replacement of one that is dead.
         if is_calm or any(_replaces_dead(roster, node, dead, relieving) for dead in (silent, silent | stalled)):

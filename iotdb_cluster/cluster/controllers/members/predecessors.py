@@ -1,9 +1,12 @@
-"""Has the members removed whose place this node has taken (docs/internals/life-cycle.md, "Replacing a node").
+"""Asks for the removal of the members that this node replaces (docs/internals/life-cycle.md, "Replacing a node").
 
-The meta log says who they are, so a node that restarts goes on. The meta leader checks each removal like any other.
+The meta log says who they are, so a node that restarts continues. The meta leader checks each request.
+
+From format 11 on, a successor asks for a takeover while it is still a learner. A node that is on the ring already asks
+for a plain removal instead. That happens in earlier formats, and when a returning volume cancels its replacement.
 """
 
-from collections.abc import Awaitable, Callable
+from typing import Protocol
 
 import structlog
 
@@ -17,7 +20,7 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.peers import CLUSTER_TOO_SMALL
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import META_GROUP, Node, address_text
+from iotdb_cluster.types.identity import META_GROUP, Node, NodeId, address_text
 
 log = structlog.get_logger()
 
@@ -27,15 +30,22 @@ WAIT_MS = 250
 RETRY_MS = 2_000
 """The pause after a refusal. Each attempt is a line in the audit log."""
 
-RemoveNode = Callable[[Node], Awaitable[int]]
-"""Does what `removeNode` does, and returns its code."""
+
+class RemovalRequests(Protocol):
+    """Sends requests to the meta leader. Both methods raise `RequestError` with the reason for a refusal."""
+
+    async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
+        """Do what `removeNode` does, and return its code."""
+
+    async def take_over(self) -> None:
+        """Ask once that this node takes the place of its predecessors."""
 
 
 class Predecessors:
-    """Has each member removed whose place this node has taken.
+    """Asks for the removal of each member that this node replaces.
 
-    If nobody has asked for that, the meta log records it first, so that `status` shows it. The entry also makes sure
-    that two nodes which have joined at the same time do not both go on.
+    If no person has ordered the replacement, the meta log records it first, so that `status` shows it. That entry also
+    makes sure that two nodes which have joined at the same time do not both go on.
     """
 
     def __init__(
@@ -45,7 +55,7 @@ class Predecessors:
         group_client: GroupClient,
         node: OwnNode,
         options: StartOptions,
-        remove: RemoveNode,
+        requests: RemovalRequests,
     ) -> None:
         self._group_client = group_client
         self._recorded: set[Node] = set()
@@ -54,10 +64,12 @@ class Predecessors:
         self._cluster = cluster
         self._node = node
         self._options = options
-        self._remove = remove
+        self._requests = requests
 
     async def remove(self) -> int | None:
         """Ask for the removals that are due. Returns the pause until the next call; None if nothing is left."""
+        if self._cluster.state.is_awaiting_takeover(self._context.me.identifier):
+            return await self._take_over()
         if not self._staying():
             self._node.set_obstacle(None)
             return None
@@ -67,12 +79,35 @@ class Predecessors:
         self._node.set_obstacle(next(filter(None, refusals), None))
         return RETRY_MS
 
+    async def _take_over(self) -> int:
+        """Ask for the takeover once this node has caught up as a learner. Return the pause until the next call."""
+        state, me = self._cluster.state, self._context.me.identifier
+        roster = state.roster
+        if not self._is_current or roster is None or me not in roster.membership.learners:
+            return WAIT_MS
+        predecessors = state.successions.predecessors_of(me).intersection(roster.staying)
+        try:
+            for node in roster.table.nodes:
+                if node.identifier in predecessors:
+                    await self._record_if_automatic(node)
+            await self._requests.take_over()
+        except RequestError as error:
+            self._node.set_obstacle(error.message)
+        else:
+            self._node.set_obstacle(None)
+        return RETRY_MS
+
+    @property
+    def _is_current(self) -> bool:
+        """True if this node has applied the whole meta log. After a start, its state passes through earlier ones."""
+        meta = self._cluster.member
+        return meta is not None and meta.is_up_to_date
+
     @property
     def _may_ask(self) -> bool:
-        """Only a node that stays can take a place. After a start, the meta state passes through earlier ones."""
-        meta, roster = self._cluster.member, self._cluster.state.roster
-        is_current = meta is not None and meta.is_up_to_date
-        return is_current and roster is not None and self._context.me.identifier in roster.staying
+        """True if this node may ask for a plain removal. Only a node that stays can take the place of another."""
+        roster = self._cluster.state.roster
+        return self._is_current and roster is not None and self._context.me.identifier in roster.staying
 
     def _staying(self) -> list[Node]:
         """The predecessors whose removal has not begun."""
@@ -83,7 +118,10 @@ class Predecessors:
         ]
 
     def _is_predecessor(self, node: Node) -> bool:
-        """Another member at this address cannot run. It may also be a later one, from a start without the volume."""
+        """Return True if this node replaces the other one.
+
+        Another member at this address cannot be running. It may also be a later one, from a start without the volume.
+        """
         me, options = self._context.me, self._options
         if node == me or not (options.is_auto or options.removes_replaced):
             return False
@@ -91,9 +129,9 @@ class Predecessors:
         return is_listed or node.identifier == options.replaces or node.meta_address == me.meta_address
 
     async def _record_if_automatic(self, node: Node) -> None:
-        """Raises `RequestError` if the replacement must wait."""
+        """Record a replacement that no person has ordered. Raises `RequestError` if the replacement must wait."""
         context = self._context
-        is_automatic = self._options.is_auto and node.identifier != self._options.replaces
+        is_automatic = not self._options.removes_replaced
         has_record = supports(self._cluster.state.format, Feature.CONFIRMED_REPLACEMENTS)
         if not (is_automatic and has_record and context.settings.confirm_replacements) or node in self._recorded:
             return
@@ -107,7 +145,7 @@ class Predecessors:
     async def _refusal_of(self, node: Node) -> str | None:
         try:
             await self._record_if_automatic(node)
-            code = await self._remove(node)
+            code = await self._requests.remove(*node.meta_address, node.identifier, self._context.me.ip)
         except RequestError as error:
             return error.message
         log.info("predecessor_removal_asked", node=str(node), code=code)

@@ -23,7 +23,7 @@ log = structlog.get_logger()
 
 _MEANINGS = {
     IDENTIFIER_CONFLICT: "this node needs another identifier, and chooses one",
-    ASK_AGAIN: "the cluster is busy with another change, so this node asks again",
+    ASK_AGAIN: "this node has no place on the ring yet, so it asks again",
 }
 
 ASK_MS = 500
@@ -73,7 +73,7 @@ class Joiner:
         self._said: dict[tuple[str, int], str] = {}
 
     async def run(self, end: Pending[None]) -> None:
-        """Return when the node is on the ring or removed, or after `end`.
+        """Return when the node is on the ring, must ask for its takeover, or is removed. Also return after `end`.
 
         Raises `StartRefused` if all seed nodes refuse it.
         """
@@ -119,8 +119,8 @@ class Joiner:
 
     @property
     def _is_in(self) -> bool:
-        table = self._cluster.state.table
-        return table is not None and self._context.me in table.nodes
+        state, me = self._cluster.state, self._context.me
+        return state.table is not None and (me in state.table.nodes or state.is_awaiting_takeover(me.identifier))
 
     async def _ask(self, ip: str, meta_port: int) -> tuple[str | None, bool]:
         """Ask a seed node. Returns its final refusal, if any, and whether it may still add this node."""

@@ -15,7 +15,7 @@ class StartOptions:
     replaces: NodeId | None = None
     """The member whose place the node takes when it joins."""
     removes_replaced: bool = False
-    """The node has its predecessors removed once it votes itself: that member, and any other at its address."""
+    """The node has its predecessors removed: the member that it `replaces`, and any other at its address."""
     is_auto: bool = False
     """The node chooses between a bootstrap and a join, and has its predecessors removed. It outlives its removal."""
     former_members: tuple[SeedNode, ...] = ()

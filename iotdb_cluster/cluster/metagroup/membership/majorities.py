@@ -1,8 +1,11 @@
 """Decides whether a change of nodes or replicas leaves every group a live majority.
 
-The leader of the meta group asks this before it logs REMOVE_NODE or REPLICAS.
+The leader of the meta group asks this before it logs REMOVE_NODE, TAKEOVER or REPLICAS.
 """
 
+from dataclasses import replace
+
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.payloads.roster import read_removal, read_replicas, remove_node_payload
@@ -29,7 +32,7 @@ def checked_change(
         count = read_all(read_replicas, "REPLICAS", payload.body)
         # Whether the format allows a change during a removal is decided when the entry is applied.
         after = roster.after_replicas(count, roster.table.meta_index, may_relieve=True)
-        if after is not roster and (missing := _missing_majority(roster, after, book, live, None)):
+        if after is not roster and (missing := _missing_majority(roster, after, book, live, frozenset())):
             remedy = "start or replace these nodes first"
             raise MajorityMissing(f"{count} replicas are not possible now: {missing}; {remedy}")
         return payload
@@ -42,24 +45,56 @@ def checked_change(
     # The entry says so, because the nodes that apply it cannot know who is alive.
     is_urgent = node.identifier not in live - stalled
     after = roster.after_removing(registered, is_urgent=is_urgent)
-    if missing := _missing_majority(roster, after, book, live, node.identifier):
+    if missing := _missing_majority(roster, after, book, live, frozenset({node.identifier})):
         raise MajorityMissing(f"{registered} can't be removed now: {missing}")
     return remove_node_payload(registered, is_urgent=is_urgent)
 
 
-def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes, removed: NodeId | None) -> str | None:
-    """Name a group without a live majority, before or after the change: one of the `removed` node, or one that changes.
+def checked_takeover(
+    takeover: Takeover,
+    successions: Successions,
+    roster: Roster,
+    book: MoveBook,
+    live: Nodes,
+    stalled: Nodes = frozenset(),
+) -> Takeover:
+    """Return the takeover to log, or raise `MajorityMissing`. It is judged like the removal of its predecessors."""
+    successor = NodeId(takeover.successor)
+    removed = successions.predecessors_of(successor) & roster.table.identifiers
+    takeover = replace(takeover, is_urgent=not removed <= live - stalled)
+    after = successions.roster_after(takeover, roster, roster.table.meta_index)
+    if after is roster:
+        return takeover
+    if successor not in live:
+        raise MajorityMissing(f"{roster.node(successor)} can't replace a node now: it does not answer the meta leader")
+    if missing := _missing_majority(roster, after, book, live, removed):
+        raise MajorityMissing(
+            f"{roster.node(successor)} can't replace a node now: {missing}; start the nodes that are off"
+        )
+    return takeover
+
+
+def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes, removed: Nodes) -> str | None:
+    """Name a group that lacks a live majority before or after a change. Return None if there is no such group.
+
+    The groups that count are those of the `removed` nodes, and a new one. If no node is removed, they are all groups
+    whose members change.
 
     A live majority has every committed entry, so new members can copy all of them. A group that is about to end
     gets no new members, but it needs a majority to finish its moves.
     """
     voters = before.membership.voters
-    affected = {"the meta group": (voters, voters - {removed})} if removed in voters else {}
-    for record in before.groups:
+    affected: dict[str, tuple[Nodes, Nodes]] = {}
+    if voters & removed:
+        # The only voter keeps its vote until its successor has one.
+        affected["the meta group"] = (voters, voters - removed or voters)
+    for record in after.groups:
         wanted = after.wanted_members(record.header.identifier)
         if wanted is None and GroupId(record.header.identifier) in book.groups:
             wanted = record.members
-        if wanted is not None and (wanted != record.members if removed is None else removed in record.members):
+        is_new = before.group(record.header.identifier) is None
+        is_changed = bool(removed & record.members) if removed else wanted != record.members
+        if wanted is not None and (is_new or is_changed):
             affected[f"the data group of header {record.header.identifier}"] = (record.members, wanted)
     for name, memberships in affected.items():
         for members in memberships:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
 from iotdb_cluster.protocol.payloads.nodes import encode_node, read_node
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, pairs, text
@@ -17,6 +18,9 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.zones import zone_fault, zone_of
+
+TAKES_OVER = b"\x01"
+"""Ends the ADD_NODE entry of a node that will ask for a takeover."""
 
 
 class NodeZone(NamedTuple):
@@ -37,13 +41,18 @@ class NodeZone(NamedTuple):
 
 
 class Arrival(NamedTuple):
-    """What follows the node in an ADD_NODE entry from format 6 on: `str zone | nodes replaced | nodes known`."""
+    """What follows the node in an ADD_NODE entry from format 6 on: `str zone | nodes replaced | nodes known`.
+
+    From format 11 on, the byte `TAKES_OVER` may follow.
+    """
 
     zone: str
     replaced: frozenset[NodeId]
     """The members that are to be removed after this node has joined."""
     known: frozenset[NodeId]
     """The nodes among which its place was judged. The entry has no effect if the cluster has others by then."""
+    takes_over: bool = False
+    """True if the node waits as a learner until it takes the place of the `replaced` nodes (`takeovers.py`)."""
 
     def predecessor(self, roster: Roster) -> NodeId | None:
         """The replaced node that has a place on the ring."""
@@ -51,7 +60,15 @@ class Arrival(NamedTuple):
 
     def payload(self, node: Node) -> Payload:
         body = encode_node(node) + text(self.zone) + encode_nodes(self.replaced) + encode_nodes(self.known)
-        return Payload(EntryKind.ADD_NODE, body)
+        return Payload(EntryKind.ADD_NODE, body + (TAKES_OVER if self.takes_over else b""))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Arrival":
+        zone, replaced, known = _read_name(reader), read_nodes(reader), read_nodes(reader)
+        takes_over = bool(reader.left)
+        if takes_over and reader.take(1) != TAKES_OVER:
+            raise MalformedInput("an ADD_NODE entry ends with an unknown byte")
+        return cls(zone, replaced, known, takes_over)
 
 
 class NodeAddition(NamedTuple):
@@ -63,14 +80,25 @@ class NodeAddition(NamedTuple):
     @classmethod
     def read(cls, reader: PayloadReader) -> "NodeAddition":
         node = read_node(reader)
-        return cls(node, Arrival(_read_name(reader), read_nodes(reader), read_nodes(reader)) if reader.left else None)
+        return cls(node, Arrival.read(reader) if reader.left else None)
 
 
-def arrival_of(new: Introduction, roster: Roster) -> Arrival:
-    """A new node replaces the member that it names, and any member at its own address."""
+def named_by(new: Introduction, roster: Roster) -> frozenset[NodeId]:
+    """Return the members that a new node means to replace: the one that it names, and any at its own address."""
     address = new.node.meta_address
-    replaced = (node for node in roster.nodes if node.identifier == new.replaces or node.meta_address == address)
-    return Arrival(new.zone, frozenset(node.identifier for node in replaced), _identifiers(roster))
+    named = (node for node in roster.nodes if node.identifier == new.replaces or node.meta_address == address)
+    return frozenset(node.identifier for node in named)
+
+
+def arrival_of(new: Introduction, roster: Roster, successions: Successions | None = None) -> Arrival:
+    """Describe how a new node joins. `successions` is None if the cluster's format has no takeovers.
+
+    Only a node that has the order to remove its predecessors takes over. Any other one is a plain addition.
+    """
+    replaced = named_by(new, roster)
+    if successions is None or not replaced or not new.removes_replaced:
+        return Arrival(new.zone, replaced, _identifiers(roster))
+    return Arrival(new.zone, successions.with_inherited(replaced), _identifiers(roster), takes_over=True)
 
 
 @dataclass(frozen=True, slots=True)

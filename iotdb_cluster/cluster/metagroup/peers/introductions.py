@@ -47,6 +47,8 @@ class Introductions:
         """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
         self.replaces: NodeId | None = None
         """The member whose place this node takes when it joins."""
+        self.removes_replaced = False
+        """True if this node has the order to remove the members that it replaces."""
         self.seen_members: Callable[[], Sequence[Node]] = tuple
         """Returns the nodes that this one has ever known as members."""
         self.pg_port = 0
@@ -85,6 +87,7 @@ class Introductions:
             client_port=self.client_port,
             zone=settings.zone,
             replaces=self.replaces,
+            removes_replaced=self.removes_replaced or None,
             time_ms=self._clock.wall_ns() // 1_000_000,
         )
 

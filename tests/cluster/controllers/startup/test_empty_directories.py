@@ -18,7 +18,7 @@ from iotdb_cluster.cluster.metagroup.membership.replacements import Replacement,
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.pending import Pending, drive
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9
+from iotdb_cluster.types.formats import FORMAT_8, FORMAT_9, FORMAT_11
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import ReplacementReport
 
@@ -62,17 +62,23 @@ def test_only_the_replacement_of_a_second_member_waits(monkeypatch, members, unc
 
 
 class Succession:
-    """This node has joined at the address of `OLD`."""
+    """This node has joined at the address of `OLD`. From format 11 on, it is a learner that waits for its takeover."""
 
     def __init__(self, options=AUTO, unconfirmed=(), cluster_format=FORMAT_9, **settings):
         self.unconfirmed = unconfirmed
         self.node = Mock()
         self.remove = AsyncMock()
         state = Mock(nodes=(OLD, OTHER, ME), format=cluster_format)
-        state.roster.staying = {ME.identifier}
+        takes_over = cluster_format >= FORMAT_11
+        state.is_awaiting_takeover.return_value = takes_over
+        state.successions.predecessors_of.return_value = {OLD.identifier}
+        state.roster.table.nodes = (OLD, OTHER)
+        state.roster.staying = {OLD.identifier if takes_over else ME.identifier}
+        state.roster.membership.learners = {ME.identifier}
+        requests = Mock(**{"take_over" if takes_over else "remove": self.remove})
         cluster = Mock(state=state, is_leaving=lambda identifier: False)
         client = Mock(one=AsyncMock(side_effect=self._apply))
-        self.predecessors = Predecessors(context_of(**settings), cluster, client, self.node, options, self.remove)
+        self.predecessors = Predecessors(context_of(**settings), cluster, client, self.node, options, requests)
 
     def step(self):
         run(self.predecessors.remove())
@@ -82,8 +88,9 @@ class Succession:
         self.unconfirmed = after_replacement_step(self.unconfirmed, decode_change(plan[1], plan[2:]))
 
 
-def test_an_automatic_replacement_is_recorded_once():
-    succession = Succession()
+@pytest.mark.parametrize("cluster_format", [FORMAT_9, FORMAT_11])
+def test_an_automatic_replacement_is_recorded_once(cluster_format):
+    succession = Succession(cluster_format=cluster_format)
     assert ([(HERE, 1)], 1) == succession.step()
     succession.unconfirmed = ()
     assert ([], 2) == succession.step()
@@ -93,6 +100,7 @@ def test_an_automatic_replacement_is_recorded_once():
     "case",
     [
         {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True)},
+        {"options": StartOptions(replaces=OLD.identifier, removes_replaced=True), "cluster_format": FORMAT_11},
         {"confirm_replacements": False},
         {"cluster_format": FORMAT_8},
     ],
@@ -101,8 +109,9 @@ def test_other_replacements_are_not_recorded(case):
     assert ([], 1) == Succession(**case).step()
 
 
-def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone():
-    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),))
+@pytest.mark.parametrize("cluster_format", [FORMAT_9, FORMAT_11])
+def test_of_two_nodes_that_have_joined_at_once_the_second_one_leaves_its_predecessor_alone(cluster_format):
+    succession = Succession(unconfirmed=(Replacement(THERE, 2, 0),), cluster_format=cluster_format)
     assert ([(THERE, 2)], 0) == succession.step()
     assert "ACCEPT REPLACEMENT" in succession.node.set_obstacle.call_args.args[0]
 

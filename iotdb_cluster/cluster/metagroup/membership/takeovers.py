@@ -1,0 +1,112 @@
+"""Lets a new node replace members without ever voting beside them (docs/internals/life-cycle.md, "Replacing a node").
+
+The problem: C is dead, and D replaces it in the cluster A, B, C. If D simply became a fourth voter, a quorum would need
+three of the four. A failure of D would then stop the healthy A and B.
+
+So a *successor* such as D joins as a learner, and the meta leader does not promote it. Once it has caught up, it asks
+for a *takeover*. That single entry makes its *predecessors* leave, and gives the successor its place on the ring.
+
+The invariant: a successor and a predecessor never both stay on the ring. So no data group wants both of them, and the
+meta leader takes the vote from the predecessor before it gives one to the successor.
+
+All of this needs `Feature.TAKEOVERS`. `tests/models/takeovers.py` searches the rules.
+"""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each
+from iotdb_cluster.protocol.payloads.records import encode_record, read_records
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import LogIndex, NodeId
+
+
+@dataclass(frozen=True)
+class Succession:
+    """A node that has joined in order to replace other nodes, and those of them that are still in the cluster."""
+
+    successor: Annotated[int, 1]
+    predecessors: Annotated[tuple[int, ...], 2]
+
+
+@dataclass(frozen=True)
+class Takeover:
+    """The body of a TAKEOVER entry, with which a successor takes the place of its predecessors."""
+
+    successor: Annotated[int, 1]
+    is_urgent: Annotated[bool, 2] = False
+    """Set by the meta leader if a predecessor is dead or stalled. The entry then does not wait for other changes."""
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.TAKEOVER, encode_record(self))
+
+
+@dataclass(frozen=True, slots=True)
+class Successions:
+    """The unfinished replacements in the meta log, oldest first.
+
+    Invariant: each record names only nodes of the roster, has a predecessor, and has a successor that is not leaving.
+    """
+
+    records: tuple[Succession, ...] = ()
+
+    @property
+    def successors(self) -> frozenset[NodeId]:
+        return frozenset(NodeId(record.successor) for record in self.records)
+
+    def predecessors_of(self, successor: NodeId) -> frozenset[NodeId]:
+        """Return the nodes that a successor replaces. The set is empty for any other node."""
+        own_records = (record for record in self.records if record.successor == successor)
+        return frozenset(NodeId(node) for record in own_records for node in record.predecessors)
+
+    def is_awaiting_takeover(self, node: NodeId, roster: Roster) -> bool:
+        """Return True if the node is a successor that has no place on the ring yet."""
+        return roster.is_joining(node) and node in self.successors
+
+    def with_inherited(self, replaced: frozenset[NodeId]) -> frozenset[NodeId]:
+        """Add all nodes that take part in an unfinished replacement together with one of the `replaced` nodes.
+
+        If a successor dies, the operator may name either it or the original member. The next node must replace both,
+        or it would vote beside the other one.
+        """
+        for record in self.records:
+            involved = frozenset(map(NodeId, (record.successor, *record.predecessors)))
+            if not involved.isdisjoint(replaced):
+                replaced |= involved
+        return replaced
+
+    def after_arrival(self, successor: NodeId, replaced: frozenset[NodeId]) -> "Successions":
+        """Record a new node that will ask for a takeover."""
+        return Successions((*self.records, Succession(successor, tuple(sorted(replaced)))))
+
+    def limited_to(self, roster: Roster) -> "Successions":
+        """Forget the removed nodes. A replacement ends with its last predecessor, or when its successor leaves."""
+        present = {node.identifier for node in roster.nodes}
+        remaining = (
+            Succession(record.successor, tuple(node for node in record.predecessors if node in present))
+            for record in self.records
+            if record.successor in present - roster.leaving
+        )
+        return Successions(tuple(record for record in remaining if record.predecessors))
+
+    def roster_after(self, takeover: Takeover, roster: Roster, index: LogIndex, moving: str | None = None) -> Roster:
+        """Apply a TAKEOVER entry to the roster. A repeated entry changes nothing.
+
+        Raises `MetadataRefused` if the replacement was cancelled, and `ChangeRunning` if another change must end first.
+        """
+        successor = NodeId(takeover.successor)
+        if successor in roster.staying:
+            return roster
+        if not self.is_awaiting_takeover(successor, roster):
+            raise MetadataRefused(f"node {successor} is not waiting to replace another node")
+        predecessors = self.predecessors_of(successor)
+        return roster.after_takeover(successor, predecessors, index, is_urgent=takeover.is_urgent, moving=moving)
+
+    def encode(self) -> bytes:
+        return each(self.records, encode_record)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Successions":
+        return cls(read_records(Succession, reader))

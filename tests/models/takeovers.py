@@ -1,0 +1,196 @@
+"""The replacement of a member by new nodes that may fail (docs/internals/life-cycle.md, "Replacing a node").
+
+One member is to be replaced, and all other members stay healthy. Its successor may stop and start again at any moment.
+If the successor stays off, the operator starts the next one, which names the old member or the failed successor.
+
+The rule: the healthy members alone are a quorum of every group, whatever the old node and its successors do.
+
+The decisions are pure functions, so the search runs the real ones. A change of members and a move are one step each;
+`membership.py` and `slot_move.py` search their insides. One data group is slow: its leader acts on an old roster, and
+reports late.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from types import SimpleNamespace
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.metagroup.membership.majorities import checked_takeover
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Successions, Takeover
+from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of, named_by
+from iotdb_cluster.storage.slots.moves import MoveBook
+from iotdb_cluster.storage.slots.roster import Roster
+from iotdb_cluster.storage.slots.table import PartitionTable
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.membership import Membership
+from tests.models.removals import INDEX, REFUSALS
+
+RULES = {
+    "successor_waits": "the meta leader does not promote a successor before its takeover",
+    "demotion_first": "a leaving node loses its vote in the meta group before the successor gains one",
+    "inheritance": "a node that replaces one side of an unfinished replacement also replaces the other side",
+    "group_skips_predecessors": "the data group of a successor starts without the nodes that it replaces",
+}
+
+OLD = 10
+"""The member that is replaced. The first nodes are 10, 20, and so on, and the successors stand between two of them."""
+
+FAULT = "fault"
+
+
+class State(NamedTuple):
+    roster: Roster
+    groups: frozenset[tuple[int, Membership]]
+    """By header, the members that each data group really has."""
+    slow_wanted: frozenset[int] | None
+    """The members that the slow group should have, as far as its leader knows."""
+    stopped: frozenset[int]
+    successions: Successions = Successions()
+    started: int = 0
+    """The number of successors so far."""
+
+    @property
+    def live(self):
+        return frozenset(node.identifier for node in self.roster.nodes) - self.stopped
+
+    def with_roster(self, roster):
+        """Groups begin and end with their records, and replacements end with their nodes."""
+        known = dict(self.groups)
+        initial = {record.header.identifier: Membership(record.initial_members) for record in roster.groups}
+        groups = frozenset((header, known.get(header, initial[header])) for header in initial)
+        return self._replace(roster=roster, groups=groups, successions=self.successions.limited_to(roster))
+
+    def with_group(self, header, membership):
+        return self._replace(groups=frozenset((dict(self.groups) | {header: membership}).items()))
+
+    def with_report(self, header):
+        return self._replace(roster=_with_record(self.roster, header, members=dict(self.groups)[header].voters))
+
+
+def _with_record(roster, header, **fields):
+    old = roster.group(header)
+    return replace(
+        roster, groups=tuple(replace(old, **fields) if record is old else record for record in roster.groups)
+    )
+
+
+def _node(identifier, machine=None):
+    return Node(f"10.0.0.{machine or identifier}", 9003, identifier, 40010)
+
+
+@dataclass
+class Model:
+    node_count: int
+    slow: int
+    successors: tuple[int, ...]
+    """Their identifiers, in the order in which the operator tries them."""
+    is_old_running: bool = False
+    without: str | None = None
+
+    @property
+    def healthy(self):
+        return frozenset(range(OLD + 10, 10 * self.node_count + 1, 10))
+
+    def initial(self):
+        nodes = [_node(identifier) for identifier in (OLD, *self.healthy)]
+        roster = Roster.bootstrapped(PartitionTable.initial(nodes, replica_num=3, slot_count=len(nodes)))
+        stopped = frozenset() if self.is_old_running else frozenset({OLD})
+        return State(roster, frozenset(), roster.wanted_members(self.slow), stopped).with_roster(roster)
+
+    def steps(self, state):
+        for actor in (self.machines, self.operator, self.newest_successor, self.meta_leader, self.group_leaders):
+            yield from ((label, after, None) for label, after in actor(state))
+
+    def fault_of(self, state):
+        if not state.roster.membership.has_quorum(self.healthy):
+            return "the meta group needs a node that may fail"
+        if not all(membership.has_quorum(self.healthy) for _, membership in state.groups):
+            return "a data group needs a node that may fail"
+        return None
+
+    def is_done(self, state):
+        roster = state.roster
+        if roster.leaving or roster.joining or roster.membership != Membership(state.live):
+            return False
+        are_groups_settled = all(Membership(roster.wanted_members(header)) == found for header, found in state.groups)
+        return are_groups_settled and OLD in roster.tombstones and len(state.live) == self.node_count
+
+    def machines(self, state):
+        if OLD in state.live:
+            yield f"{FAULT}: the old node stops", state._replace(stopped=state.stopped | {OLD})
+        if not state.started:
+            return
+        newest = self.successors[state.started - 1]
+        if newest in state.live:
+            yield f"{FAULT}: {newest} stops", state._replace(stopped=state.stopped | {newest})
+        else:
+            # While the operator has another machine, the cluster must recover without this one.
+            label = "" if state.started == len(self.successors) else f"{FAULT}: "
+            yield f"{label}{newest} starts again", state._replace(stopped=state.stopped - {newest})
+
+    def operator(self, state):
+        """Start the next successor, on the machine of the node that it names or on another one."""
+        earlier = self.successors[: state.started]
+        if earlier == self.successors or not state.stopped.issuperset(earlier):
+            return
+        roster, identifier = state.roster, self.successors[state.started]
+        for named in filter(None, map(roster.node, (OLD, *earlier[-1:]))):
+            machines = [None] if named.identifier in state.live else [None, named.ip.rpartition(".")[2]]
+            for machine in machines:
+                new = SimpleNamespace(
+                    node=_node(identifier, machine), zone="", replaces=named.identifier, removes_replaced=True
+                )
+                replaced = arrival_of(new, roster, state.successions).replaced
+                if not (replaced - named_by(new, roster) - roster.leaving).isdisjoint(state.live):
+                    continue  # `addNode` refuses to replace a running node that nobody has named.
+                if self.without == "inheritance":
+                    replaced = named_by(new, roster)
+                after = state._replace(
+                    started=state.started + 1, successions=state.successions.after_arrival(identifier, replaced)
+                )
+                yield f"{new.node} replaces {named}", after.with_roster(roster.after_adding(new.node))
+
+    def newest_successor(self, state):
+        for successor in state.successions.successors & state.live:
+            with suppress(*REFUSALS):
+                takeover = checked_takeover(
+                    Takeover(successor), state.successions, state.roster, MoveBook(), state.live
+                )
+                roster = state.successions.roster_after(takeover, state.roster, INDEX)
+                if self.without == "group_skips_predecessors" and roster is not state.roster:
+                    members = frozenset(node.identifier for node in roster.table.group_of(successor))
+                    roster = _with_record(roster, successor, initial_members=members, members=members)
+                yield f"{successor} takes over", state.with_roster(roster)
+
+    def meta_leader(self, state):
+        roster = state.roster
+        sources = frozenset(filter(roster.table.slots_of, roster.leaving))
+        if due := self.due_membership(state, sources):
+            yield f"the meta group enters {due}", state.with_roster(roster.after_membership(due, INDEX))
+        elif all(map(roster.is_settled_group, roster.groups)):
+            for source in sources:
+                table = roster.table.with_owner(roster.table.slots_of(source), min(self.healthy))
+                moved = replace(roster, table=replace(table, previous=()))
+                yield f"the slots of {source} move", state.with_roster(moved)
+
+    def due_membership(self, state, sources):
+        roster, current = state.roster, state.roster.membership
+        on_ring = current.learners.intersection(roster.staying, state.live)
+        if self.without == "demotion_first" and on_ring:
+            return Membership(current.voters | on_ring, current.learners - on_ring)
+        successors = frozenset() if self.without == "successor_waits" else state.successions.successors
+        return next_meta_membership(roster, current, state.live, sources, state.stopped, successors=successors)
+
+    def group_leaders(self, state):
+        for header, members in state.groups:
+            wanted = state.roster.wanted_members(header)
+            is_slow = header == self.slow
+            if is_slow and wanted != state.slow_wanted:
+                yield f"group {header} learns of the roster", state._replace(slow_wanted=wanted)
+            caught_up = state.live & members.members
+            if due := next_group_membership(members, state.slow_wanted if is_slow else wanted, caught_up):
+                after = state.with_group(header, due)
+                yield f"group {header} enters {due}", after if is_slow else after.with_report(header)
+            elif is_slow and not members.learners:
+                yield f"group {header} reports", state.with_report(header)

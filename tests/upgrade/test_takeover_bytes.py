@@ -1,0 +1,38 @@
+"""The bytes of `Feature.TAKEOVERS`, which nodes of different releases must share. Never change them."""
+
+import pytest
+
+from iotdb_cluster.cluster.metagroup.entries import decode_change
+from iotdb_cluster.cluster.metagroup.membership.takeovers import Succession, Successions, Takeover
+from iotdb_cluster.cluster.metagroup.membership.zones import Arrival
+from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.types.identity import Node
+
+NODE = Node("10.0.0.4", 9003, 7, 40010)
+
+
+def test_a_takeover_entry():
+    takeover = Takeover(7, is_urgent=True)
+    body = bytes.fromhex("0a0001 0000000000000007 020002 01 00")
+    assert (46, body) == (takeover.payload().kind, takeover.payload().body)
+    assert takeover == decode_change(46, body)
+
+
+def test_the_addition_of_a_successor_ends_with_one_more_byte():
+    plain = Arrival("", frozenset({3}), frozenset({1, 2, 3}))
+    successor = plain._replace(takes_over=True)
+    body = plain.payload(NODE).body
+    assert body + b"\x01" == successor.payload(NODE).body
+    assert [plain, successor] == [decode_change(0, body + end).arrival for end in (b"", b"\x01")]
+    with pytest.raises(MalformedInput, match="unknown byte"):
+        decode_change(0, body + b"\x02")
+
+
+def test_the_section_of_a_meta_snapshot():
+    state = MetaState(successions=Successions((Succession(7, (3,)),)))
+    records = bytes.fromhex("00000001 0a0001 0000000000000007 0f0002 0a 00000001 0000000000000003 00")
+    encoded = encode_state(MetaState()) + b"\0\0\0\x0bsuccessions" + len(records).to_bytes(4) + records
+    assert encoded == encode_state(state)
+    assert state == decode_state(encoded)
