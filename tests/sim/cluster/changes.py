@@ -98,5 +98,6 @@ class ChangeCheck:
             machine = growing.machine_of(node)
             assert machine is not None
             growing.remove(machine, node)
-        elif not self._newcomers(roster):
+        elif all(newcomer.options.removes_replaced for newcomer in self._newcomers(roster)):
+            # A successor of another node does not make the cluster larger.
             self._world.trace.note("operator", "adds", growing.add().place, "to replace", node)

@@ -6,6 +6,7 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state
@@ -432,6 +433,28 @@ class ReplicaWorld(MovingWorld):
 
     def _change_replicas(self, nemesis: Nemesis) -> Ending:
         self.growing.operator.set_replicas(self._whims.randint(1, min(4, len(self.nodes))))
+        return _nothing
+
+
+class ReplacementWorld(MovingWorld):
+    """A world in which new machines also replace members, as `iotdb-cluster replace` does."""
+
+    def __init__(
+        self, seed: str, show: Callable[[str], None] | None = None, adjust: Callable[[Knobs], Knobs] | None = None
+    ) -> None:
+        super().__init__(seed, show, adjust)
+        self.nemesis.add_faults(((self._replace, 16),))
+
+    def _replace(self, nemesis: Nemesis) -> Ending:
+        removable = self.growing.removable()
+        if removable and len(self.nodes) < self.growing.initial_members + SPARES:
+            machine, known = self._whims.choice(removable)
+            if self._whims.random() < 0.7:
+                machine.crash(power_loss=True)
+            machine.may_be_removed = machine.may_be_refused = True
+            successor = self.growing.add(later_ms=self._whims.randint(1, self.short_ms))
+            successor.options = StartOptions(replaces=known.identifier, removes_replaced=True)
+            self.trace.note("world", successor.place, "is to replace", known)
         return _nothing
 
 

@@ -5,14 +5,16 @@ from collections.abc import Callable
 
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.storage.slots.hashing import SLOT_COUNT
 from iotdb_cluster.storage.slots.moves import MoveBook
 from iotdb_cluster.storage.slots.table import PartitionTable
-from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import LogIndex, NodeId
 
 
 class MetaWatch:
-    """Invariants 18 to 20, judged whenever a node has applied something.
+    """Invariants 18 to 20 and 38, judged whenever a node has applied something.
 
     `fault` is told of each violation, `heard` of the moves that the node knows now.
     """
@@ -22,16 +24,30 @@ class MetaWatch:
         self._heard = heard
         self._states: dict[LogIndex, bytes] = {}
         self._tables: dict[LogIndex, PartitionTable] = {}
+        self._seen_joining: set[NodeId] = set()
+        self._replacing: set[NodeId] = set()
+        """The nodes that have joined a cluster of format 11 with the order to remove their predecessors."""
 
-    def attach(self, member: MetaGroupMember) -> None:
-        """Look at this member's state from now on."""
+    def attach(self, member: MetaGroupMember, *, removes_replaced: bool) -> None:
+        """Look at this member's state from now on. `removes_replaced` is the order with which its node was started."""
+        is_new = not member.state.is_bootstrapped and not member.raft.log.last_index
         after_apply = member.after_apply
 
         def watched() -> None:
+            if is_new and removes_replaced:
+                self._note_successor(member.raft.me, member.state)
             self.look_at(member)
             after_apply()
 
         vars(member)["after_apply"] = watched
+
+    def _note_successor(self, node: NodeId, state: MetaState) -> None:
+        """Only the first state with the node counts, because the cluster may be upgraded while the node joins."""
+        if node in self._seen_joining or state.roster is None or not state.roster.is_joining(node):
+            return
+        self._seen_joining.add(node)
+        if supports(state.format, Feature.TAKEOVERS):
+            self._replacing.add(node)
 
     def look_at(self, member: MetaGroupMember) -> None:
         """Compare with whoever stood at the same entry before."""
@@ -46,10 +62,27 @@ class MetaWatch:
         returned = sorted(state.tombstones & nodes.keys())
         if returned:
             self._fault(f"18: {returned} were removed and are members again behind entry {index}")
+        self._check_replacements(state)
         table = state.table
         if table is not None and index not in self._tables:
             self._tables[index] = table
             self._check_coverage(table)
+
+    def _check_replacements(self, state: MetaState) -> None:
+        """A successor never votes beside a predecessor, and no data group wants or starts with both (invariant 38).
+
+        The exception is the only voter of the meta group, which cannot give up its vote first.
+        """
+        roster = state.roster
+        for old, new in state.zones.successors.items():
+            if new not in self._replacing:
+                continue
+            if {old, new} < roster.membership.voters:
+                self._fault(f"38: {new} votes in the meta group beside {old}, which it replaces")
+            if {old, new} <= set(roster.staying):
+                self._fault(f"38: {new} and {old}, which it replaces, both stay on the ring")
+            if (own_group := roster.group(new)) and old in own_group.initial_members:
+                self._fault(f"38: the data group of {new} starts with {old}, which it replaces")
 
     def _check_coverage(self, table: PartitionTable) -> None:
         """That each slot has one owner is in the form of the table; that all are there, and replicated, is not."""

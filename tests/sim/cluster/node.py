@@ -133,11 +133,12 @@ class WatchedRuntime(Runtime):
         super().__init__(clock=owner.clock, journal=journal, wake=owner.wake)
         self._watch = owner.hardware.watch
         self._incarnation = owner.incarnation
+        self._removes_replaced = owner.options.removes_replaced or owner.options.is_auto
 
     def add(self, member: Steppable) -> None:
         assert isinstance(member, RaftMember) and isinstance(self.journal, WatchedJournal)
         assert self.journal.node == member.raft.me
-        self._watch.attach(member, self._incarnation)
+        self._watch.attach(member, self._incarnation, removes_replaced=self._removes_replaced)
         super().add(member)
 
 

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from iotdb_cluster.storage.columns import sparse
 from tests.sim.cluster.crowd import CrowdWorld
-from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
+from tests.sim.cluster.growth import MovingWorld, ReplacementWorld, ReplicaWorld
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.thresholds import thresholds_of
 from tests.sim.cluster.widening import WideningWorld
@@ -17,6 +17,9 @@ MOVING_EVERY = 8
 
 REPLICAS_EVERY = 16
 """Of so many seeds one changes the number of replicas besides."""
+
+REPLACEMENTS_EVERY = 16
+"""Of so many seeds one has new machines that replace members."""
 
 SPREAD_EVERY = 4
 """Of so many seeds one has spread databases."""
@@ -39,6 +42,8 @@ def world_of(seed: int) -> type[World]:
     world = MovingWorld if seed % MOVING_EVERY == 0 else World
     if seed % REPLICAS_EVERY == MOVING_EVERY // 2:
         world = ReplicaWorld
+    if seed % REPLACEMENTS_EVERY == 3:
+        world = ReplacementWorld
     if seed % SPREAD_EVERY == SPREAD_EVERY // 2:
         world = SpreadWorld
     if seed % MOVE_CRASHES_EVERY == MOVE_CRASHES_EVERY - 1:

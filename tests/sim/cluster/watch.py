@@ -104,7 +104,7 @@ class Watch:
         """Leaders there were, over all groups."""
         return sum(len(group.ledger.leaders) for group in self.groups.values())
 
-    def attach(self, member: RaftMember, incarnation: int) -> None:
+    def attach(self, member: RaftMember, incarnation: int, *, removes_replaced: bool = False) -> None:
         """Watch a member from now on; called before its first step."""
         raft, node = member.raft, member.raft.me
         watch = self._group(member)
@@ -135,7 +135,7 @@ class Watch:
         vars(raft)["step_all"] = watched_step
         vars(member)["_send"] = watched_send
         if isinstance(member, MetaGroupMember):
-            self._meta.attach(member)
+            self._meta.attach(member, removes_replaced=removes_replaced)
         elif isinstance(member, DataGroupMember):
             self.moves.attach(member)
 
