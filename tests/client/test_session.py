@@ -139,6 +139,7 @@ def test_a_tablet_travels_as_packed_columns(one: Opened) -> None:
     ("data_type", "values", "match"),
     [
         (DataType.INT32, [2**31], "2147483648"),
+        (DataType.INT32, [-(2**31) - 1], "-2147483649"),
         (DataType.INT64, [0.5], "float64"),
         (DataType.INT32, [True], "bool"),
         (DataType.BOOLEAN, [1], "int64"),

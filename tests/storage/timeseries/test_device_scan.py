@@ -105,6 +105,15 @@ def test_scans_and_last_points_agree_with_the_model(seed):
     ScannedWorld(Random(seed)).run(steps=80)
 
 
+def test_a_file_that_begins_with_the_last_time_of_another_gives_that_row_once(bench):
+    bench.device("root.sg.d", s=DataType.INT64)
+    for times, value in (([1, 2], 10), ([2, 3], 20)):
+        bench.write(tablet("root.sg.d", {"s": (DataType.INT64, [value, value])}, times))
+        bench.flush()
+    rows = scanned_rows(bench.store, DeviceScan(["root.sg.d"], None, 1, 3, RowChoice.ALL), PageLimits(100, 1))
+    assert [(1, "10"), (2, "20"), (3, "20")] == [(time, cells["s"]) for _, time, cells in rows]
+
+
 def test_a_deleted_value_in_the_last_row_of_a_file_does_not_return_from_statistics(bench_over):
     bench = bench_over(statistics_rows=2)
     bench.device("root.sg.d", kept=DataType.INT32, deleted=DataType.INT32)
