@@ -123,6 +123,7 @@ def test_start_leaves_a_running_node_alone(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_removed_node_is_told_from_a_mistyped_one(tmp_path):
     with running(new_nodes(tmp_path, 2, replica_num=1)) as (staying, leaving):
         wait_for((staying.directory / SEEN_FILE).exists, "the node has noted its members")

@@ -24,6 +24,7 @@ for command in ("import in.csv --prefix root.a.d", "export root.a.d out.parquet"
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_portable_commands_need_nothing_of_linux(tmp_path):
     (tmp_path / "in.csv").write_text("time,v\n2026-07-01 12:00,1.5\n")
     with one_node(tmp_path / "node", enable_auto_create_schema=True) as node:

@@ -230,6 +230,7 @@ def at_a_terminal(node: RunningNode, history: Path) -> Iterator[Terminal]:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_prompt_works_at_a_real_terminal(node: RunningNode, tmp_path: Path) -> None:
     with at_a_terminal(node, tmp_path / "history") as terminal:
         terminal.wait_for("sql>")

@@ -71,6 +71,7 @@ def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
     followers.check()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damaged", ["identity", "raft/*.log", "data/*/manifest", "data/*/schema-*"])
 def test_a_rescue_keeps_the_results_and_the_centre_of_a_deleted_series_and_both_go_on(server, damaged):
     node = server.node

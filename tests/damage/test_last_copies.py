@@ -229,6 +229,7 @@ def test_a_pipe_neither_replaces_nor_removes_the_lost_points_at_its_centre(tmp_p
 
 
 @pytest.mark.process
+@pytest.mark.long
 def test_a_running_sender_goes_on_and_its_centre_gives_the_lost_points_back(server, tmp_path):
     server.sql(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
     fill(server)

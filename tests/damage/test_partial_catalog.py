@@ -54,6 +54,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_lost_page_changes_no_point(server, change):
     write(server, 0, 12)

@@ -192,6 +192,7 @@ def test_a_damaged_directory_with_later_writes_than_an_undamaged_one_is_named(se
     assert (1, True) == (done.status, f"the damaged {server.node.directory} has later entries" in done.out)
 
 
+@pytest.mark.long
 def test_nodes_without_replicas_are_rescued_together_although_each_is_damaged(tmp_path):
     with running(new_nodes(tmp_path, 3, replica_num=1)) as nodes:
         server = Server(nodes[0].client_address)

@@ -53,6 +53,7 @@ def rescue(directories):
     return command("backup", "rescued", *(word for directory in directories for word in ("--from-dir", directory)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("database", ["root.a", "root.b"])
 def test_the_rescue_takes_each_range_from_the_only_directory_that_has_it(database, stopped, directories, tmp_path):
     for intact, directory in enumerate(directories):

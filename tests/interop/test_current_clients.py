@@ -62,6 +62,7 @@ def test_everything_that_a_client_of_one_node_can_do(cluster, name):
     talk([*client.install(), *addresses(cluster, client)])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("unit", ["us", "ns"])
 def test_a_client_of_a_cluster_with_a_finer_unit_of_times(tmp_path, unit):
     with one_node(tmp_path, timestamp_precision=unit) as node:
@@ -76,6 +77,7 @@ def test_tls_with_a_client_certificate(tmp_path, language):
         talk([*program, *map(str, node.client_address), *issued(tmp_path, "anna").values()])
 
 
+@pytest.mark.long
 def test_tls_from_java_with_a_trust_store(tmp_path):
     *start, class_path, program = java("iotdb-session", "2.0.12", "Tls").install()
     class_path += ":" + CLIENTS_OF_ONE_NODE["JDBC 2.0.12"].install()[-2]
@@ -87,6 +89,7 @@ def test_tls_from_java_with_a_trust_store(tmp_path):
         talk([*start, class_path, program, *map(str, node.client_address), *store])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", each_of(CLIENTS))
 def test_a_client_goes_on_when_its_node_dies(cluster, name):
     """Every write is acknowledged, and every row is there.

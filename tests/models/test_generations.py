@@ -11,6 +11,7 @@ def search(model, initial):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("initial", [generations.State(), generations.WITH_LEFTOVER], ids=["clean", "leftover"])
 def test_generations_hold_in_the_whole_state_space(initial):
     result = search(generations.Model(), initial)

@@ -80,6 +80,7 @@ def search_offers(model: install_offers.Model) -> Any:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", [install_offers.Model, install_offers.OwnFilesModel])
 def test_a_follower_always_gets_the_files_of_an_install(model: type[install_offers.Model]) -> None:
     result = search_offers(model())

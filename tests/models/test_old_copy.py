@@ -11,6 +11,7 @@ def search(model: old_copy.Model) -> Result:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("restores", [False, True])
 def test_no_committed_entry_is_dropped_and_only_the_right_member_stops(restores: bool) -> None:
     result = search(old_copy.Model(restores=restores))

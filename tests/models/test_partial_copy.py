@@ -18,6 +18,7 @@ def test_a_copy_gives_the_points_of_the_source_in_the_whole_state_space():
     assert result.complete and {} == result.violations
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("rule", RULES)
 def test_a_rule_of_copies_left_out_is_found(rule):
     assert search(Model(rule)).violations

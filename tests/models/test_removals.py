@@ -21,6 +21,7 @@ def test_fewer_replicas_end_the_removal_even_if_the_leaving_node_dies():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("takes_over", [False, True], ids=["format 10", "format 11"])
 def test_a_successor_of_the_full_node_ends_the_removal(takes_over):
     check_ends_safely(Model(5, full=20, slow=40, successor=25, takes_over=takes_over))
@@ -65,6 +66,7 @@ def test_the_search_finds_a_node_that_leaves_too_early(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rule", "node_count", "added"), [("stalled_node_overtakes", 5, None), ("newcomer_relieves", 4, 25)]
 )

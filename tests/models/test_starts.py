@@ -11,6 +11,7 @@ def search(model):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_only_the_original_is_served_and_no_clone_harms_it():
     result = search(starts.Model())
     assert ({}, True) == (result.violations, result.complete)

@@ -25,6 +25,7 @@ time,root.farm.field.temperature,root.farm.field.wet,root.farm.field.note
 """
 
 
+@pytest.mark.long
 def test_a_file_comes_in_and_goes_out_again(cluster_of, run_command, tmp_path):
     cluster = cluster_of(3)
     file = tmp_path / "field.csv"
@@ -68,6 +69,7 @@ def test_what_goes_wrong_is_one_line(cluster_of, run_command, tmp_path):
         assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 def test_status_shows_a_lost_node_and_the_groups_that_go_on(cluster_of, run_command):
     cluster = cluster_of(3)
     lost, asked = cluster.nodes[0], cluster.nodes[1]

@@ -45,6 +45,7 @@ def flip_a_byte(path):
     path.write_bytes(data)
 
 
+@pytest.mark.long
 def test_a_damaged_data_file_is_set_aside_and_pulled_again(cluster_of, run_command):
     cluster = cluster_of(3, log_keep_entries=20)
     node = cluster.nodes[1]

@@ -27,6 +27,7 @@ def check_restored(cluster, promised, writers, run_command, backup):
             assert rows.items() <= found.items() <= (writer.acknowledged | writer.unknown).items(), writer.group
 
 
+@pytest.mark.long
 def test_a_backup_under_load_outlives_a_leader_and_fits_one_and_four_nodes(cluster_of, writers, run_command, tmp_path):
     cluster, backup = cluster_of(3), tmp_path / "backup"
     rows = writers(cluster)

@@ -39,6 +39,7 @@ def test_pandas_reads_the_files_that_a_node_flushes_by_itself(cluster_of):
     assert found.items() <= expected.items()
 
 
+@pytest.mark.long
 def test_a_nearly_full_disk_refuses_writes_and_serves_reads(cluster_of):
     cluster = cluster_of(1)
     node = cluster.nodes[0]

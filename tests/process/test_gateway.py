@@ -102,6 +102,7 @@ def test_the_first_start_writes_a_configuration_and_later_ones_keep_it(
     assert (Path("conf"), conf) == (conf_to_start(single=False), conf_to_start(single=True))
 
 
+@pytest.mark.long
 def test_local_clusters_have_a_gateway_for_each_node(tmp_path: Path, default_ports: None) -> None:
     process = subprocess.Popen(
         [*COMMAND, "local", "--nodes", "2", "--dir", str(tmp_path / "c")], stdout=subprocess.PIPE, text=True
@@ -178,6 +179,7 @@ class Collector:
         self._thread.join()
 
 
+@pytest.mark.long
 def test_a_collector_loses_nothing_while_the_leader_is_killed_and_comes_back(
     cluster_of: Callable[..., LocalCluster],
 ) -> None:

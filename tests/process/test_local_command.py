@@ -66,6 +66,7 @@ def test_it_prints_one_line_and_runs_until_told(local, stop_signal):
     assert not any(is_alive(node["pid"]) for node in nodes)
 
 
+@pytest.mark.long
 def test_a_node_that_dies_stays_dead_and_the_others_go_on(local):
     process, nodes = local("--nodes", "3")
     os.kill(nodes[0]["pid"], signal.SIGKILL)
@@ -139,6 +140,7 @@ def run_in_a_race(tmp_path, default_ports, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.long
 def test_a_new_cluster_takes_other_ports_if_it_loses_some_and_keeps_them_from_then_on(run_in_a_race, capsys):
     first = run_in_a_race(["meta_port", "client_port"], node_count=2)
     again = run_in_a_race(["http_port"], node_count=2)
@@ -171,6 +173,7 @@ def first_of_two_free_ports():
         return port
 
 
+@pytest.mark.long
 def test_the_same_directory_again_is_the_same_cluster(local, run_command, tmp_path):
     first = first_of_two_free_ports()
     process, before = local("--nodes", "2", "--client-port", str(first))

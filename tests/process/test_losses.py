@@ -43,6 +43,7 @@ def test_a_lost_leader_costs_no_acknowledged_row(cluster_of, writers):
     check_all(cluster, rows)
 
 
+@pytest.mark.long
 def test_nobody_waits_long_for_a_machine_that_says_nothing_any_more(cluster_of):
     """A stopped process is like a machine without power: its connections stay, and nothing answers.
 
@@ -80,6 +81,7 @@ def test_all_nodes_lost_at_once_lose_no_acknowledged_row(cluster_of, writers):
     check_all(cluster, rows)
 
 
+@pytest.mark.long
 def test_stopped_in_order_and_started_again_all_is_there(cluster_of, writers, tmp_path):
     cluster = cluster_of(3)
     rows = writers(cluster, GROUPS[:4])
@@ -90,6 +92,7 @@ def test_stopped_in_order_and_started_again_all_is_there(cluster_of, writers, tm
     check_all(cluster_of(3), rows)
 
 
+@pytest.mark.long
 def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writers):
     cluster = cluster_of(3, log_keep_entries=20, log_keep_mb=1, segment_max_mb=1)
     rows = writers(cluster, GROUPS[:3])
@@ -106,6 +109,7 @@ def test_a_node_that_was_away_for_long_comes_back_by_snapshot(cluster_of, writer
     assert '"event": "snapshot_installed"' in (lost.directory / "log" / "node.log").read_text()
 
 
+@pytest.mark.long
 def test_without_a_majority_nothing_is_acknowledged(cluster_of):
     cluster = cluster_of(3)
     left = cluster.nodes[2]

@@ -87,6 +87,7 @@ def test_during_a_fail_over_no_query_gives_a_part(cluster_of):
 MANY_ROWS = 150_000  # more than come in one page from another node
 
 
+@pytest.mark.long
 def test_rows_whose_last_copy_is_lost_between_two_pages_end_with_an_error(cluster_of):
     cluster = cluster_of(3, replica_num=1)
     asked, *others = cluster.nodes
@@ -103,6 +104,7 @@ def test_rows_whose_last_copy_is_lost_between_two_pages_end_with_an_error(cluste
     assert all(row == (at,) * (len(GROUPS) + 1) for at, row in enumerate(found)), "what came before is right"
 
 
+@pytest.mark.long
 def test_a_node_that_dies_while_it_is_asked_gives_no_part(cluster_of):
     cluster = cluster_of(3, replica_num=2)
     write_rows(cluster, ROWS)

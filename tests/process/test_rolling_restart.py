@@ -79,6 +79,7 @@ def test_a_stopping_node_refuses_a_write_that_waits_for_a_leader(cluster_of):
     assert 0 == last.process.wait(120)
 
 
+@pytest.mark.long
 def test_after_a_fail_over_every_header_leads_its_group_again(cluster_of):
     cluster = cluster_of(3)
     lost = cluster.nodes[0]

@@ -93,6 +93,7 @@ def test_garbage_in_the_pid_file_does_not_hide_why_a_start_is_refused(cluster_of
     assert "identity" in refusal(start(node.directory / "conf"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stop_signal", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
 def test_a_node_ends_in_good_order_when_told(cluster_of, stop_signal):
     cluster = cluster_of(3)

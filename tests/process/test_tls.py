@@ -51,6 +51,7 @@ def test_a_running_cluster_switches_to_tls_node_by_node_and_loses_no_write(clust
             Session([(IP, node.client_port)], tls=False).open()
 
 
+@pytest.mark.long
 def test_a_node_with_a_foreign_certificate_gets_no_vote_and_no_entry(cluster_of, run_command, tmp_path):
     """It has the secret and trusts our authority, and all nodes would take plain text."""
     cluster = cluster_of(3, **as_settings(issued(tmp_path, "a", IP), "allow"))
@@ -75,6 +76,7 @@ def test_a_node_with_a_foreign_certificate_gets_no_vote_and_no_entry(cluster_of,
     assert f"no TLS with {IP}:{foreign.meta_port}: the certificate is refused" in status.stdout
 
 
+@pytest.mark.long
 def test_local_serves_every_door_with_tls_and_takes_a_renewed_certificate(run_command, tmp_path, default_ports):
     def output(*arguments):
         done = run_command(*map(str, arguments))

@@ -79,6 +79,7 @@ def renamed(results):
     return {path.replace("pmup", "pump"): points for path, points in results.items()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "hourly",
     [
@@ -133,6 +134,7 @@ def test_a_new_type_carries_all_results_along_and_the_queries_go_on():
     assert centre == plant.centre.content()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("nodes", "days_off"), [(1, 0), (1, 16), pytest.param(3, 16, marks=pytest.mark.long)])
 def test_the_advice_for_a_full_disk_frees_raw_points_and_touches_neither_results_nor_the_centre(nodes, days_off):
     plant = Plant("avg(**) {}", "avg(**)", days=4, nodes=nodes)

@@ -206,6 +206,7 @@ def test_a_member_that_no_longer_leads_removes_its_archive(monkeypatch):
     assert [] == scene.archived()
 
 
+@pytest.mark.long
 def test_a_follower_that_catches_up_waits_for_its_flush(monkeypatch):
     scene = AbsenceScene().begin()
     scene.miss(15 * IN_MEMORY)

@@ -68,6 +68,7 @@ def contents(disk, directory):
 # -- bootstrap and join ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_seed_nodes_bootstrap_and_further_machines_join_although_all_start_at_once():
     scene = AutoScene()
     added = [scene.add_machine() for _ in range(2)]
@@ -106,6 +107,7 @@ def test_a_new_node_joins_although_its_longer_list_of_seed_nodes_names_itself():
 # -- an empty directory at the address of a member ---------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, pytest.param(4, marks=pytest.mark.long)])
 def test_a_node_without_its_volume_replaces_its_predecessor_and_only_then_is_ready(nodes):
     scene = AutoScene(nodes).filled()
@@ -133,6 +135,7 @@ def unconfirmed(scene):
     return [replacement.replaced for replacement in scene.nodes[2].node.report().unconfirmed_replacements]
 
 
+@pytest.mark.long
 def test_a_second_empty_node_waits_until_a_person_has_confirmed_the_first_replacement():
     scene = AutoScene().filled()
     olds = [me(node) for node in scene.nodes]
@@ -150,6 +153,7 @@ def test_a_second_empty_node_waits_until_a_person_has_confirmed_the_first_replac
     assert [olds[1].identifier] == unconfirmed(scene)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["replace", pytest.param("setting", marks=pytest.mark.long)])
 def test_neither_replace_nor_a_platform_that_replaces_disks_on_purpose_waits(how):
     scene = AutoScene().filled()
@@ -196,6 +200,7 @@ def test_a_node_does_not_start_on_the_directory_of_another_cluster():
     assert "correct cluster_id" in (node.refusal or "")
 
 
+@pytest.mark.long
 def test_a_successor_that_restarts_goes_on_with_the_removal():
     scene = AutoScene().filled()
     node = scene.nodes[0]
@@ -315,6 +320,7 @@ def test_an_empty_node_with_the_name_of_a_living_member_removes_nobody():
     assert (before, None) == (scene.members_now(), double.node.identity.cluster_id)
 
 
+@pytest.mark.long
 def test_a_removal_that_names_a_node_which_is_gone_spares_its_successor():
     """The successor and a person may both ask for it."""
     scene = AutoScene(4).filled()
@@ -355,6 +361,7 @@ def test_replace_removes_a_living_node_at_another_address_by_the_same_step():
 # -- a removed node ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_a_removed_node_stays_out_at_every_start_until_a_person_lets_it_join():
     scene = AutoScene(4).filled()
     node = scene.nodes[3]
@@ -382,6 +389,7 @@ def interrupt_rejoin(node):
     return aside, files
 
 
+@pytest.mark.long
 def test_a_removed_node_completes_a_rejoin_that_a_crash_has_interrupted():
     scene = AutoScene(4).filled()
     node = scene.nodes[3]
@@ -436,6 +444,7 @@ def test_an_old_copy_is_refused_and_replaces_nobody():
     assert not any(path.startswith("left-") for path in copy.files())
 
 
+@pytest.mark.long
 def test_an_empty_node_between_two_clusters_joins_neither():
     """Its seed node has begun a second cluster, and a member of the real one still calls it."""
     scene = GrownCluster()

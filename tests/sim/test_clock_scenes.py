@@ -16,6 +16,7 @@ HOURLY = "CREATE CQ hourly BEGIN SELECT sum(s) INTO root.hourly.d(s) FROM root.r
 FILLED = "CREATE CQ filled BEGIN SELECT sum(s) INTO root.filled.d(s) FROM root.raw.d GROUP BY(1h) FILL(0) END"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("at_boot", [False, True])
 def test_a_clock_that_is_corrected_costs_no_point_and_refuses_no_write(nodes, at_boot):
@@ -46,6 +47,7 @@ def test_the_first_ttl_may_be_set_while_the_clock_is_wrong():
     assert 10 == scene.count
 
 
+@pytest.mark.long
 def test_a_station_that_is_off_at_night_and_on_weekends_expires_points_without_a_warning():
     scene = ClockScene()
     for day in range(14):
@@ -88,6 +90,7 @@ def test_a_board_that_boots_in_1970_expires_points_as_soon_as_its_clock_is_set()
     assert (DAYS - 1, []) == (scene.count, scene.warnings())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_a_clock_that_is_wrong_at_the_first_start_after_an_upgrade_costs_no_point(nodes):
     scene = ClockScene(nodes, old_format=FORMAT_6)
@@ -97,6 +100,7 @@ def test_a_clock_that_is_wrong_at_the_first_start_after_an_upgrade_costs_no_poin
     assert (DAYS, ["clock_jumped"]) == (scene.count, scene.warnings())
 
 
+@pytest.mark.long
 def test_accepting_a_jump_first_says_what_it_would_delete():
     scene = ClockScene(3)
     scene.switch_off(10 * 24)
@@ -229,11 +233,13 @@ def play_wrong_clocks(seed):
     assert ([], []) == (scene.problems(), scene.warnings())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (0, *range(2, 30)))])
 def test_random_wrong_clocks_cost_no_point_and_no_result(seed):
     play_wrong_clocks(seed)
 
 
+@pytest.mark.long
 def test_the_random_faults_find_a_cluster_that_trusts_each_reading():
     trusting = patch.object(TimeBase, "after", lambda base, running_ms, clock_ms: TimeBase.trusting(clock_ms))
     with trusting, pytest.raises(AssertionError, match=r"expired early|keeps points"):

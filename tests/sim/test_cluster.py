@@ -18,6 +18,7 @@ QUICK_BUG = "spoken_before_the_sync"
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [SHORT_SEED, pytest.param(MOVING_EVERY, marks=pytest.mark.long)])
 def test_the_same_seed_in_two_processes_is_the_same(seed: int) -> None:
     code = f"from tests.sim.cluster.play import play; print(play({seed}).digest)"
@@ -37,6 +38,7 @@ def test_the_same_seed_in_two_processes_is_the_same(seed: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_seeds_differ() -> None:
     assert run_seed("3").digest != run_seed("4").digest
 

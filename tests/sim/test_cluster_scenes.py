@@ -111,6 +111,7 @@ def test_seed_lists_of_which_none_is_agreed_on_found_nothing() -> None:
     assert not any(node.node.cluster.state.is_bootstrapped for node in scene.nodes)
 
 
+@pytest.mark.long
 def test_a_seed_that_loses_its_disk_before_the_bootstrap_makes_no_second_leader() -> None:
     """The wiped node could vote twice.
 
@@ -217,6 +218,7 @@ def test_a_paused_leader_that_wakes_up_leads_nobody() -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("which", [0, -1])
 def test_a_damaged_data_file_is_set_aside_and_pulled_again(which: int) -> None:
     scene = Scene(log_keep_entries=10).boot()
@@ -238,6 +240,7 @@ def test_a_damaged_data_file_is_set_aside_and_pulled_again(which: int) -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(
     is_leader: bool, monkeypatch: pytest.MonkeyPatch
@@ -316,6 +319,7 @@ def test_a_disk_that_is_nearly_full_refuses_writes_and_recovers_alone() -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_follower_whose_disk_is_full_stays_behind_and_catches_up_by_itself() -> None:
     scene = Scene(heartbeat_interval_ms=200).boot()
     scene.write_everywhere()

@@ -219,6 +219,7 @@ STORIES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", [story for story, _ in STORIES])
 def test_the_results_stay_right(story):
     story()
@@ -246,6 +247,7 @@ def test_a_planted_bug_is_found(story, plant_bug, monkeypatch):
         story()
 
 
+@pytest.mark.long
 def test_an_error_shows_and_the_work_is_caught_up_afterwards():
     plant = Plant().begin()
     with patch.object(ContinuousQueryRun, "compute", AsyncMock(side_effect=ValueError("a bug"))):
@@ -260,6 +262,7 @@ def test_an_error_shows_and_the_work_is_caught_up_afterwards():
     assert lag(plant) < 5
 
 
+@pytest.mark.long
 def test_a_run_of_a_dropped_query_does_not_create_its_dropped_target_again():
     plant = Plant().begin()
     with plant.held_write():

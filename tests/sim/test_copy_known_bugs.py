@@ -58,6 +58,7 @@ def differences_in(scene):
     return [difference for node in scene.nodes for difference in node.node.report().differences]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log_keep_entries", WAYS_BACK)
 def test_points_that_expire_while_a_node_is_off_stay_away_and_keep_their_results(log_keep_entries, copied_databases):
     """scylladb 13308: repair brought expired data back to replicas that had dropped it."""
@@ -89,6 +90,7 @@ def test_points_that_expire_while_a_node_is_off_stay_away_and_keep_their_results
     assert [] == scene.problems()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log_keep_entries", WAYS_BACK)
 def test_a_node_that_has_missed_a_drop_and_a_restore_gets_only_the_points_of_the_backup(
     log_keep_entries, copied_databases, tmp_path

@@ -72,6 +72,7 @@ def test_a_follower_with_files_of_a_dropped_database_serves_a_fenced_move_after_
     check_new_points(scene)
 
 
+@pytest.mark.long
 def test_a_move_goes_on_when_its_sources_get_room_to_cut_their_files():
     scene = flushed_scene()
     with ExitStack() as full_disks:

@@ -53,6 +53,7 @@ def test_a_source_that_serves_a_damaged_file_notices_it() -> None:
     )
 
 
+@pytest.mark.long
 def test_a_move_takes_another_source_if_one_serves_a_damaged_file_without_noticing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -89,6 +90,7 @@ def test_all_nodes_write_all_their_start_files_again(nodes: int) -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damage", [damage_all_files, damage_the_schema])
 def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged(
     damage: Callable[[SimNode, GroupId], None], monkeypatch: pytest.MonkeyPatch

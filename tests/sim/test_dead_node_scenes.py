@@ -66,6 +66,7 @@ def test_while_a_database_spreads(choose: Callable[[SpreadScene], SimNode], hold
     remove_dead(scene, choose(scene), hold)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "is_new", [pytest.param(False, marks=pytest.mark.long), True], ids=["an old node", "the new node"]
 )
@@ -76,12 +77,14 @@ def test_while_slots_move_to_a_new_node(is_new: bool, hold: pytest.MonkeyPatch) 
     remove_dead(scene, new if is_new else scene.nodes[0], hold)
 
 
+@pytest.mark.long
 def test_while_slots_move_away_from_a_node_that_leaves(hold: pytest.MonkeyPatch) -> None:
     scene = SpreadScene(5).begin()
     scene.remove(scene.nodes[4])
     remove_dead(scene, target_of_moves(scene), hold)
 
 
+@pytest.mark.long
 def test_while_a_plan_is_due(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = SpreadScene(4).begin()
     monkeypatch.setattr(Placement, "awaits_sizes", lambda *_: True)
@@ -90,6 +93,7 @@ def test_while_a_plan_is_due(monkeypatch: pytest.MonkeyPatch) -> None:
     remove_dead(scene, scene.nodes[3], monkeypatch)
 
 
+@pytest.mark.long
 def test_while_the_number_of_replicas_rises(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = SpreadScene(5).begin()
     scene.run_ms(2 * scene.short_ms)

@@ -49,6 +49,7 @@ def test_a_clock_that_is_ahead_invents_no_results_and_they_come_when_their_time_
     assert ({-1: 5, 0: 0, 1: 0}, {-1: 5, 0: 5, 1: 5}) == (scene.results("filled"), scene.results("held"))
 
 
+@pytest.mark.long
 def test_after_a_long_shutdown_hours_with_points_get_their_results_at_once_and_the_others_after_accept_clock():
     scene = EmptyHoursScene()
     scene.sql("SET TTL TO root.live 2d")
@@ -91,6 +92,7 @@ def test_a_stored_result_is_corrected_although_its_hour_is_not_trusted():
     assert {-1: 5, 238: 0} == scene.results("filled")
 
 
+@pytest.mark.long
 def test_nothing_is_deferred_while_a_node_could_not_read_that():
     scene = EmptyHoursScene(3, old_format=FORMAT_7)
     scene.set_error(3 * HOUR_MS)

@@ -177,6 +177,7 @@ def right_results(seed, nodes=1, call=None):
     return story.check()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))])
 def test_each_result_is_right_or_its_loss_is_reported(seed):
     assert right_results(seed) > 0
@@ -188,11 +189,13 @@ def test_the_same_holds_for_spread_databases(seed):
     assert right_results(seed, nodes=4) > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 32))])
 def test_the_same_holds_for_values_that_reach_other_windows(seed):
     assert right_results(seed, nodes=4 if seed > 28 else 1, call=WEIGHTED[seed % len(WEIGHTED)]) > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 32))])
 def test_the_same_holds_for_meters_that_bridge_gaps_and_skip_readings(seed, monkeypatch):
     """Here a day lasts 15 seconds, so that the gaps and the TTLs of a story lie on both sides of the bound."""

@@ -160,6 +160,7 @@ def test_a_node_that_has_missed_a_drop_writes_and_deletes_in_the_next_database(b
     assert (NEW,) == scene.times()
 
 
+@pytest.mark.long
 def test_a_drop_waits_for_a_group_that_is_down_and_keeps_the_name_until_then():
     scene = DropScene().begin(3)
     slow = scene.owner(scene.database)
@@ -226,6 +227,7 @@ def is_empty_after_the_moves(scene, over):
     scene.rest()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "step",
     [MoveStep.INSTALL, *(pytest.param(step, marks=pytest.mark.long) for step in (MoveStep.FENCE, MoveStep.OPEN))],
@@ -237,6 +239,7 @@ def test_a_drop_during_a_step_of_a_move(step):
     is_empty_after_the_moves(scene, begin(scene.dropping, delete(scene.dropping, scene.database)))
 
 
+@pytest.mark.long
 def test_a_purge_waits_for_a_move_that_is_copied():
     """Otherwise the target would report its purge first, and install the points afterwards."""
     scene = DropScene().begin(2)
@@ -254,6 +257,7 @@ def test_a_purge_waits_for_a_move_that_is_copied():
     is_empty_after_the_moves(scene, over)
 
 
+@pytest.mark.long
 def test_a_move_waits_for_a_purge():
     scene = DropScene().begin(2)
     with held(MoveController, "check_data_group", lambda member: True):
@@ -272,6 +276,7 @@ def is_copied(scene):
     return any(record.copied for record in scene.dropping.node.cluster.state.moves.records)
 
 
+@pytest.mark.long
 def test_a_group_does_not_end_before_it_has_purged():
     scene = DropScene(4).begin()
     group = scene.owner(scene.database)

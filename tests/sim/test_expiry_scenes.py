@@ -86,6 +86,7 @@ def test_points_expire_by_the_clocks_of_the_others_when_the_leader_has_a_wrong_o
     assert not has_expired(scene, new)
 
 
+@pytest.mark.long
 def test_a_time_to_live_that_is_set_at_a_node_with_a_wrong_clock_deletes_nothing_that_is_new() -> None:
     scene = booted()
     leader = leader_of_group(scene)
@@ -114,6 +115,7 @@ def test_a_node_that_reaches_no_majority_lets_nothing_expire() -> None:
     assert not has_expired(scene, now_ms)
 
 
+@pytest.mark.long
 def test_a_time_to_live_that_is_lifted_while_the_leader_asks_for_the_time_deletes_nothing() -> None:
     scene = booted(nodes=5)
     leader = leader_of_group(scene)

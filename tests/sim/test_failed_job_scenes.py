@@ -56,6 +56,7 @@ class Plant:
         self.check_points()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("nodes", "faulty"), [(1, 1), (3, 2), (3, 3)])
 def test_failing_flushes_of_a_majority_refuse_writes_at_the_limit_and_keep_the_log(monkeypatch, nodes, faulty):
     plant = Plant(monkeypatch, FlushJob, nodes=nodes, memtable_limit_bytes=LIMIT_BYTES)
@@ -79,6 +80,7 @@ def test_failing_flushes_of_a_majority_refuse_writes_at_the_limit_and_keep_the_l
     plant.mend()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_the_others_go_on_without_a_replica_whose_flushes_fail(monkeypatch, is_leader):
     plant = Plant(monkeypatch, FlushJob, memtable_limit_bytes=LIMIT_BYTES, append_max_entries=2)
@@ -110,6 +112,7 @@ def test_a_failing_merge_is_a_warning_and_is_repeated_only_after_its_pause(monke
     plant.mend()
 
 
+@pytest.mark.long
 def test_no_fence_stays_up_for_a_flush_that_fails(monkeypatch):
     plant = Plant(monkeypatch, FlushJob, databases=24)
     scene = plant.scene

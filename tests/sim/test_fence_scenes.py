@@ -75,6 +75,7 @@ class Plant(MovingScene):
         assert {self.rows} == {len(self.sql(f"SELECT v FROM {device}")) for device in DEVICES}
 
 
+@pytest.mark.long
 def test_a_stuck_fence_ends_before_a_write_fails_and_the_next_one_may_last_twice_as_long(monkeypatch):
     async def refuse(*arguments):
         raise Busy("the source is still flushing")
@@ -137,10 +138,12 @@ def play_slow_split(monkeypatch):
     assert not plant.aborted
 
 
+@pytest.mark.long
 def test_a_fence_stays_up_while_the_last_files_cross_a_slow_link(monkeypatch):
     play_last_files_on_a_slow_link(monkeypatch)
 
 
+@pytest.mark.long
 def test_the_fence_waits_for_a_member_that_is_still_splitting(monkeypatch):
     play_slow_split(monkeypatch)
 

@@ -56,6 +56,7 @@ def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restar
     check_sums()
 
 
+@pytest.mark.long
 def test_a_snapshot_carries_the_deletions_that_its_files_do_not_reflect():
     assert fault_of_snapshot_deletions(0) is None
     with SNAPSHOT_BUG.planted():

@@ -41,6 +41,7 @@ def first_two(scene: Scene, flushes: dict[StoreJobs, list[int]]) -> list[list[in
     return sorted(thirds[:2] for thirds in flushes.values())
 
 
+@pytest.mark.long
 def test_replicas_flush_at_different_times_also_after_a_flush(flushes: dict[StoreJobs, list[int]]) -> None:
     scene = Scene(databases=1, memtable_limit_bytes=LIMIT_BYTES).boot()
     assert [[1, 3], [2, 3], [3, 3]] == first_two(scene, flushes)

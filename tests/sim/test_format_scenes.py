@@ -65,6 +65,7 @@ def test_the_format_rises_after_the_last_node_was_upgraded(old, in_hello):
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_node_that_is_off_holds_the_format_because_it_may_go_back():
     scene = old_cluster()
     first = scene.nodes[0]
@@ -81,6 +82,7 @@ def test_a_node_that_is_off_holds_the_format_because_it_may_go_back():
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_sparse_blocks_of_clients_enter_the_logs_as_tables_until_all_nodes_have_format_8():
     def are_sparse_after_writes():
         for _ in range(20):
@@ -111,6 +113,7 @@ def test_afterwards_an_old_node_cannot_join():
     assert 1 == len(scene.nodes[0].node.cluster.state.nodes)
 
 
+@pytest.mark.long
 def test_a_new_node_learns_the_format_from_a_snapshot():
     scene = MovingScene(nodes=1, databases=8, log_keep_entries=2)
     scene.boot()
@@ -121,6 +124,7 @@ def test_a_new_node_learns_the_format_from_a_snapshot():
     assert (NEWEST_FORMAT, NEWEST_FORMAT) == (added.node.cluster.state.format, added.node.identity.format)
 
 
+@pytest.mark.long
 def test_a_snapshot_of_a_data_group_raises_the_format_of_a_directory_that_missed_the_entry(monkeypatch):
     scene = old_cluster(FORMAT_3, log_keep_entries=2, databases=1)
     with monkeypatch.context() as patch:

@@ -239,6 +239,7 @@ def right_results(seeds, nodes=1, steps=Story.any_steps):
     return right
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", [0, *(pytest.param(first, marks=pytest.mark.long) for first in range(2, 40, 2))])
 def test_nothing_goes_unless_it_was_named_or_is_listed(first):
     assert right_results([first, first + 1]) > 0

@@ -106,6 +106,7 @@ def test_a_stopping_node_waits_for_the_writes_that_it_has_forwarded(pause_ms: in
     assert (2, fates) == (len(waiting), {attempt.fate for attempt in waiting})
 
 
+@pytest.mark.long
 def test_a_stop_of_all_nodes_at_once_gives_no_unknown_outcome() -> None:
     scene = HandoverScene(write_deadline_ms=20_000).begin()
     with scene.writing() as attempts:

@@ -84,6 +84,7 @@ def kinds(found):
     return {kind for kind, _ in found}
 
 
+@pytest.mark.long
 def test_an_idle_cluster_writes_and_hand_overs_show_no_problem():
     scene = Scene().boot()
     operator = Operator(scene)
@@ -105,6 +106,7 @@ def test_a_dead_leader_is_the_only_problem_while_the_others_elect():
     assert {(Severity.FAULT, "node_silent")} == operator.seen
 
 
+@pytest.mark.long
 def test_a_restarted_node_is_a_fault_until_it_has_caught_up(monkeypatch):
     scene = Scene(log_keep_entries=2).boot()
     operator, restarted = Operator(scene), scene.nodes[2]
@@ -133,6 +135,7 @@ def test_a_half_upgraded_cluster_has_no_fault():
     assert {(Severity.WARNING, "upgrade_incomplete")} == operator.seen
 
 
+@pytest.mark.long
 def test_a_group_whose_followers_take_no_entries_commits_nothing(monkeypatch):
     scene = Scene().boot()
     scene.write_everywhere()
@@ -149,6 +152,7 @@ def test_a_group_whose_followers_take_no_entries_commits_nothing(monkeypatch):
     operator.watch_until_healthy()
 
 
+@pytest.mark.long
 def test_nodes_that_all_respond_but_reach_no_other_have_no_quorum():
     scene = MovingScene(databases=1).boot()
     operator = Operator(scene)
@@ -192,6 +196,7 @@ def test_a_follower_that_is_put_back_to_a_snapshot_of_its_machine_has_regressed(
     assert [("node_silent", subject(copied))] == operator.look(), "a former leader forgets a node that was heard again"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_found_at_start", [False, True])
 def test_a_damaged_file_is_a_fault_until_it_is_repaired(monkeypatch, is_found_at_start):
     scene = Scene(log_keep_entries=10).boot()
@@ -247,6 +252,7 @@ def slow_down_copies(monkeypatch, is_slow, chunk_bytes=30):
     monkeypatch.setattr(RateLimit, "applied_to", applied_to)
 
 
+@pytest.mark.long
 def test_a_long_move_that_copies_is_no_fault_and_neither_are_those_that_wait_for_it(monkeypatch):
     scene = with_files(MovingScene())
     operator = Operator(scene)
@@ -259,6 +265,7 @@ def test_a_long_move_that_copies_is_no_fault_and_neither_are_those_that_wait_for
     assert (True, set()) == (len(numbers) > 1, operator.faults_seen)
 
 
+@pytest.mark.long
 def test_a_long_move_whose_source_divides_its_files_is_no_fault(monkeypatch):
     scene = with_files(SpreadScene())
     scene.fill()
@@ -284,6 +291,7 @@ def test_a_move_is_stuck_while_flushes_leave_its_source_no_time_to_divide_its_fi
     operator.watch_until_healthy()
 
 
+@pytest.mark.long
 def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_it_was_restarted(monkeypatch):
     # Both groups wait a while for a late member. These waits must be as far below the limit as they really are.
     monkeypatch.setattr("iotdb_cluster.cluster.datagroup.moves.INSTALL_WAIT_MS", STUCK_MS // 6)
@@ -307,6 +315,7 @@ def test_a_member_that_copies_later_than_the_majority_is_only_a_warning_unless_i
         assert [("replica_behind", subject(late))] == operator.watch(8_000)
 
 
+@pytest.mark.long
 def test_a_move_that_pulls_the_same_bytes_again_and_again_is_stuck(monkeypatch):
     scene = with_files(MovingScene())
     operator = Operator(scene)
@@ -316,6 +325,7 @@ def test_a_move_that_pulls_the_same_bytes_again_and_again_is_stuck(monkeypatch):
     operator.watch_until(lambda found: "move_stuck" in kinds(found), 5 * STUCK_MS)
 
 
+@pytest.mark.long
 def test_a_move_without_room_is_stuck_until_there_is_some(monkeypatch):
     scene = with_files(MovingScene())
     operator = Operator(scene)

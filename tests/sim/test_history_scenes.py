@@ -39,6 +39,7 @@ def test_a_node_that_returns_fetches_what_it_has_missed():
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_off", [False, True], ids=["while it runs", "while it is off"])
 def test_a_damaged_file_is_repaired_without_the_others(is_off):
     scene = with_history()
@@ -60,6 +61,7 @@ def test_a_damaged_file_is_repaired_without_the_others(is_off):
     assert node.disk.exists(f"damaged/{path}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("prefix", ["manifest", "files-"])
 def test_a_catalog_that_is_damaged_at_a_start_is_repaired_without_the_data_files(prefix):
     scene = with_history()

@@ -42,6 +42,7 @@ def test_a_leader_that_restarts_with_an_uncommitted_install_serves_its_files(
     scene.rest()
 
 
+@pytest.mark.long
 def test_a_follower_gets_the_files_of_a_move_that_the_meta_log_has_forgotten() -> None:
     scene = InstallScene().start_move()
     scene.crash(scene.followers[0])
@@ -51,6 +52,7 @@ def test_a_follower_gets_the_files_of_a_move_that_the_meta_log_has_forgotten() -
     scene.await_commit()
 
 
+@pytest.mark.long
 def test_a_leader_that_crashes_before_it_shortens_its_log_sends_no_discarded_install() -> None:
     scene = InstallScene().start_move()
     scene.crash(scene.followers[0])
@@ -65,6 +67,7 @@ def test_a_leader_that_crashes_before_it_shortens_its_log_sends_no_discarded_ins
     scene.await_commit()
 
 
+@pytest.mark.long
 def test_no_move_starts_into_a_group_that_owes_a_discard() -> None:
     scene = InstallScene().start_move()
     *_, survivor = scene.followers
@@ -82,6 +85,7 @@ def test_no_move_starts_into_a_group_that_owes_a_discard() -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_member_that_misses_a_discard_deletes_its_staged_files() -> None:
     scene = InstallScene().start_move()
     absent = scene.followers[0]

@@ -12,6 +12,7 @@ from tests.sim.hunt import hunt
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 def test_each_row_of_a_crowd_is_written_once_or_refused_by_itself():
     with patch.object(joining, "merged", wraps=joining.merged) as merge:
         assert None is fault_of_crowds(0)

@@ -130,6 +130,7 @@ def test_a_node_joins_while_another_is_removed() -> None:
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_the_node_being_added_is_removed() -> None:
     scene = MovingScene(**FEW).boot()
     scene.write_everywhere()

@@ -67,6 +67,7 @@ def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is
     assert [] == scene.reasons()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("call", "old_format", "rise", "is_listed"),
     [("increase(s)", None, 0, True), ("increase(s)", FORMAT_7, 0, False), ("-increase(-s)", None, -1_170, False)],
@@ -120,6 +121,7 @@ def test_a_reading_that_comes_after_the_earlier_one_has_expired_is_a_loss():
     assert LOST == scene.problems()
 
 
+@pytest.mark.long
 def test_a_query_of_format_6_keeps_its_bound_until_it_is_created_again():
     scene = MeterScene(3, old_format=FORMAT_6)
     scene.read({-30: 50, -20: 100, -19: 110})

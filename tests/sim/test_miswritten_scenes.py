@@ -46,6 +46,7 @@ def files_aside(scene):
     return [sum(path.startswith("damaged/") for path in node.disk.files()) for node in scene.nodes]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_two_replicas_find_their_files_and_take_the_right_one_of_the_third(scene, mistake):
     start_with(scene, mistake, scene.nodes[:2])
@@ -68,6 +69,7 @@ def test_replicas_with_the_same_mistake_keep_their_files_and_serve_the_rest(scen
     assert [False] * 3 == has_damage(scene)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("finders", [3, 1], ids=["all know it", "one knows it"])
 def test_an_invalid_file_of_all_replicas_is_not_fetched_again_and_no_disk_is_blamed(scene, finders, monkeypatch):
     monkeypatch.setattr(repair, "checked_blocks", lambda context, groups: iter(()))
@@ -86,6 +88,7 @@ def test_an_invalid_file_of_all_replicas_is_not_fetched_again_and_no_disk_is_bla
     assert "Check its disk" not in operator.messages
 
 
+@pytest.mark.long
 def test_a_mistake_of_all_replicas_does_not_prevent_the_repair_of_a_decayed_file(scene):
     start_with(scene, wrong_page, scene.nodes)
     node = scene.nodes[0]

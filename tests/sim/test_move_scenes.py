@@ -117,6 +117,7 @@ def test_a_query_does_not_read_a_replica_that_came_after_the_query_had_begun(mon
     assert found == [other.count(each) for each in other.find(path)]
 
 
+@pytest.mark.long
 def test_what_was_released_is_refused_and_never_found_empty() -> None:
     scene = MovingScene().boot()
     scene.write_everywhere()
@@ -187,6 +188,7 @@ def test_files_of_released_slots_go_at_once() -> None:
     assert [] == [(node.host, directory) for node, directory in directories if node.disk.list_directory(directory)]
 
 
+@pytest.mark.long
 def test_a_node_that_joins_gets_its_share_with_what_is_in_it() -> None:
     """A slot goes from the group {A,B,C} to {N,A,B}, and then the old group releases it.
 
@@ -237,6 +239,7 @@ def test_a_damaged_file_of_a_slot_that_has_moved_is_pulled_again_with_all_that_b
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_file_that_is_damaged_before_its_install_is_entered_is_pulled_again() -> None:
     """A file is verified when it arrives. Later damage is found by the regular check, like that of any other file."""
     scene = MovingScene().boot()

@@ -51,6 +51,7 @@ def listed(sites):
     return [(loss.cause, loss.detail, loss.first, loss.last) for loss in sites.edge.losses()]
 
 
+@pytest.mark.long
 def test_the_centre_keeps_its_own_points_between_a_hundred_deletes():
     sites = replicated(["press.bar", "pump.rpm"], range(0, 1_000, 10))
     own = {(series, time): 1.5 for series in ("press.bar", "pump.rpm") for time in range(5, 1_000, 10)}

@@ -90,6 +90,7 @@ def test_a_slow_drop_deletes_nothing_of_a_new_database(before, after):
     assert (NEW,) == scene.times()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("before", "after"), GROUP_COUNTS)
 def test_a_node_that_has_missed_a_drop_and_a_creation_loses_no_write(before, after):
     """Of the dropped database, only what was written during the unfinished DROP may stay."""
@@ -139,6 +140,7 @@ def test_a_call_from_before_the_upgrade_deletes_nothing_of_a_database_of_format_
     assert (NEW,) == scene.times()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("below", "groups"),
     [("", 1), pytest.param("", 3, marks=pytest.mark.long), pytest.param(".line", 1, marks=pytest.mark.long)],
@@ -185,6 +187,7 @@ def test_a_leftover_that_holds_rows_of_a_living_database_stays_until_that_one_is
     assert set() == orphans(scene)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("moved", ["line", pytest.param("new", marks=pytest.mark.long)])
 def test_a_move_waits_until_a_leftover_with_living_rows_is_gone(moved):
     """The rows of `line` are in the leftover above it. Its own move would leave them, and that of `new` delete them."""

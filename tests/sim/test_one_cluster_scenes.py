@@ -80,6 +80,7 @@ def hello_without_secret(scene: MovingScene, to: SimNode, introduction: Introduc
     connection.call("hello", (Greeting(b"", introduction).request(),), 1_000, lambda answer: None)
 
 
+@pytest.mark.long
 def test_the_first_machine_hears_its_old_cluster_and_does_not_bootstrap() -> None:
     """It is the only seed node.
 
@@ -105,6 +106,7 @@ def test_seed_nodes_that_hear_only_each_other_bootstrap_when_the_last_one_has_li
     scene.boot().write_everywhere()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_members_without_a_majority_keep_it_from_bootstrapping_until_they_are_stopped(restarts: bool) -> None:
     scene = GrownCluster()
@@ -124,6 +126,7 @@ def test_members_without_a_majority_keep_it_from_bootstrapping_until_they_are_st
     scene.until(lambda: scene.first.node.cluster.state.is_bootstrapped)
 
 
+@pytest.mark.long
 def test_it_joins_through_the_members_that_call_it_and_the_lost_node_is_removed() -> None:
     scene = GrownCluster()
     scene.lose_first_disk()
@@ -146,6 +149,7 @@ def test_a_node_whose_seed_nodes_are_silent_does_not_join_a_cluster_that_calls_i
     assert scene.first.node.identity.cluster_id is None
 
 
+@pytest.mark.long
 def test_a_lone_second_cluster_stops_when_it_hears_a_live_majority_and_at_each_later_start() -> None:
     scene = GrownCluster()
     scene.bootstrap_second_cluster()
@@ -191,6 +195,7 @@ def test_a_copy_from_the_time_when_the_node_was_alone_stops_for_good(restarts_al
     scene.write_everywhere()
 
 
+@pytest.mark.long
 def test_a_restarted_survivor_never_stops_a_rescued_cluster() -> None:
     scene = GrownCluster()
     survivor, dead = scene.others
@@ -208,6 +213,7 @@ def test_a_restarted_survivor_never_stops_a_rescued_cluster() -> None:
     assert {} == problems(scene.first)
 
 
+@pytest.mark.long
 def test_members_without_a_live_majority_stop_it_only_once_they_have_one() -> None:
     scene = GrownCluster()
     scene.bootstrap_second_cluster()
@@ -221,6 +227,7 @@ def test_members_without_a_live_majority_stop_it_only_once_they_have_one() -> No
     scene.until(lambda: not scene.first.is_alive, LONG_MS)
 
 
+@pytest.mark.long
 def test_a_second_cluster_that_has_grown_only_reports_the_problem_also_after_a_restart() -> None:
     scene = GrownCluster()
     scene.bootstrap_second_cluster()
@@ -238,6 +245,7 @@ def test_a_second_cluster_that_has_grown_only_reports_the_problem_also_after_a_r
     assert scene.first.is_alive
 
 
+@pytest.mark.long
 def test_a_cluster_that_has_removed_the_address_neither_stops_it_nor_is_a_problem() -> None:
     scene = GrownCluster(size=4)
     scene.bootstrap_second_cluster()
@@ -250,6 +258,7 @@ def test_a_cluster_that_has_removed_the_address_neither_stops_it_nor_is_a_proble
     assert {} == problems(*scene.others)
 
 
+@pytest.mark.long
 def test_callers_with_another_secret_neither_keep_it_from_bootstrapping_nor_stop_it() -> None:
     scene = GrownCluster()
     scene.lose_first_disk()
@@ -260,6 +269,7 @@ def test_callers_with_another_secret_neither_keep_it_from_bootstrapping_nor_stop
     assert {} == problems(scene.first)
 
 
+@pytest.mark.long
 def test_a_proof_that_is_passed_on_from_another_address_stops_nobody() -> None:
     scene = GrownCluster()
     scene.bootstrap_second_cluster()

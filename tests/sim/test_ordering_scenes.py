@@ -173,6 +173,7 @@ def test_history_of_an_earlier_release_waits_for_the_statement_which_outlasts_a_
     check(Setup(is_upgraded=True, limits=LIMITS), *HISTORY, ask_too_early, Restart(), ask, Points("root.a"))
 
 
+@pytest.mark.long
 def test_tiles_go_through_a_return_a_repair_a_move_and_a_restore():
     @step_of
     def all_have_tiles(cluster):

@@ -54,6 +54,7 @@ def test_buckets_move_beside_a_writer_without_a_copy(copied):
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_member_that_is_moments_late_still_links_its_files(copied):
     scene = with_other_files_on_each_replica()
     scene.alter(2)
@@ -67,6 +68,7 @@ def test_a_member_that_is_moments_late_still_links_its_files(copied):
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_region_moves_whole_on_disks_without_room_for_it(copied, monkeypatch):
     scene = with_other_files_on_each_replica()
     scene.alter(2)
@@ -78,6 +80,7 @@ def test_a_region_moves_whole_on_disks_without_room_for_it(copied, monkeypatch):
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_file_system_without_links_copies_its_own_files(copied):
     scene = with_other_files_on_each_replica()
     scene.nodes[1].disk.has_links = False
@@ -88,6 +91,7 @@ def test_a_file_system_without_links_copies_its_own_files(copied):
     scene.check_everything()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))])
 def test_power_cuts_while_files_are_linked_and_sealed_lose_nothing(seed):
     scene, random = with_other_files_on_each_replica(f"own files/{seed}"), Random(seed)

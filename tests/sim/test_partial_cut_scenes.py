@@ -48,6 +48,7 @@ def play(cut):
     return scene
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cut", CUTS)
 def test_writes_resume_and_groups_return_to_their_headers_afterwards(cut):
     scene = play(cut)
@@ -94,6 +95,7 @@ def data_members(scene):
     return [member for _, member in scene.members() if member.group != META_GROUP]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "mistake", "symptom"),
     [("is_cut_off", False, "writes stall"), ("should_lead", lambda self, peer: True, "writes stall|flaps")],

@@ -14,6 +14,7 @@ def assert_equal(sites):
     assert (sites.edge.content(), []) == (sites.centre.content(), sites.edge.losses())
 
 
+@pytest.mark.long
 def test_a_backlog_drains_whole_over_a_link_that_keeps_failing():
     """influxdb 24603: when the network came back, the queue dropped a segment after a broken request."""
     sites = TwoSites()
@@ -79,6 +80,7 @@ def test_the_history_of_an_aligned_device_that_has_lost_a_series_reaches_a_centr
     assert [] == sites.verify(deletes=True)
 
 
+@pytest.mark.long
 def test_flushes_under_a_running_pipe_lose_nothing_and_send_nothing_twice():
     """iotdb 11428: the sender missed files that were flushed or merged under load."""
     sites = TwoSites()

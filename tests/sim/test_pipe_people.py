@@ -206,6 +206,7 @@ class People:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_no_step_of_a_pipe_or_a_recipe_breaks_a_rule(tmp_path):
     People(1, tmp_path).run(steps=60)
 

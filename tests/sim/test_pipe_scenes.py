@@ -391,6 +391,7 @@ STORIES = [
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("story", dict.fromkeys(story for story, _ in STORIES))
 def test_a_pipe_keeps_its_promise(story):
     story()
@@ -487,6 +488,7 @@ def test_deletes_are_carried_around_the_points_that_only_the_centre_has():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_no_device_starves_if_many_clocks_are_wrong_and_the_link_is_slow():
     sites = begun()
     sites.round_trip_s = 2

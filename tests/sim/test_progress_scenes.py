@@ -43,6 +43,7 @@ def data_files(node: SimNode, group: GroupId) -> set[bytes]:
     return {node.disk.read(path) for path in node.disk.files() if path.startswith(f"data/{group}/root.")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "crash", [pytest.param(each, marks=() if each in FIRST_CRASHES else pytest.mark.long) for each in CRASHES], ids=str
 )
@@ -116,6 +117,7 @@ def test_a_leader_with_a_full_disk_hands_over_while_its_group_waits_for_a_dead_l
     assert Fate.ACKED is attempt.fate, attempt
 
 
+@pytest.mark.long
 def test_a_node_that_dies_while_the_only_spare_node_leaves_is_replaced() -> None:
     """The removal waits for the dead node, and the three nodes that stay are too few to remove that one."""
     scene = MovingScene(4, databases=4).boot()
@@ -132,6 +134,7 @@ def test_a_node_that_dies_while_the_only_spare_node_leaves_is_replaced() -> None
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_dead_node_of_three_is_replaced_while_a_large_database_spreads() -> None:
     scene = SpreadScene(3, devices=3).begin()
     kill_for_good(scene, scene.nodes[0])

@@ -27,6 +27,7 @@ def scene_with_a_returning_node():
     return scene, late
 
 
+@pytest.mark.long
 def test_a_node_that_returns_is_ready_only_with_what_it_has_missed():
     """It knows all leaders long before. The stop of the next node would pause the writes until it has caught up."""
     scene, late = scene_with_a_returning_node()
@@ -36,6 +37,7 @@ def test_a_node_that_returns_is_ready_only_with_what_it_has_missed():
     assert 0 == entries_behind(scene, late)
 
 
+@pytest.mark.long
 def test_it_also_waits_for_what_was_written_while_it_caught_up():
     scene, late = scene_with_a_returning_node()
     until_faults(scene, late, lambda found: re.match("data .* are applied", found.get("caught_up", "")))
@@ -70,6 +72,7 @@ def test_the_death_of_the_leader_makes_no_other_node_unready_but_the_loss_of_the
     until_faults(scene, first, lambda found: {"leaders", "linearizable_read"} == found.keys(), 10_000)
 
 
+@pytest.mark.long
 def test_a_node_that_joins_makes_no_other_node_unready():
     scene = MovingScene(databases=2).boot()
     old = list(scene.nodes)
@@ -80,6 +83,7 @@ def test_a_node_that_joins_makes_no_other_node_unready():
     until_ready(scene, new)
 
 
+@pytest.mark.long
 def test_a_successor_is_not_ready_while_its_predecessor_votes():
     """Two of four voters are no majority, so the stop of one more node would end all writes."""
     scene = MovingScene(databases=2).boot()

@@ -152,6 +152,7 @@ def test_it_stops_if_the_others_have_used_the_term_of_its_entries_again(tmp_path
     assert_stops_and_keeps(scene, scene.third, tmp_path)
 
 
+@pytest.mark.long
 def test_it_stops_instead_of_taking_a_snapshot(tmp_path: Path) -> None:
     scene = OldCopyScene(log_keep_entries=6).begin()
     scene.lose_writes(scene.header, scene.copied, scene.third)
@@ -166,6 +167,7 @@ def test_it_stops_instead_of_taking_a_snapshot(tmp_path: Path) -> None:
     assert_stops_and_keeps(scene, scene.header, tmp_path)
 
 
+@pytest.mark.long
 def test_it_stops_instead_of_dropping_its_replica(tmp_path: Path) -> None:
     scene = OldCopyScene().begin()
     last_on_ring = scene.table.group_of(scene.group)[-1]
@@ -198,6 +200,7 @@ def test_a_backup_refuses_to_choose_between_directories_that_have_committed_diff
         rescued_rows(tmp_path, scene.header, scene.third)
 
 
+@pytest.mark.long
 def test_the_scene_finds_a_node_that_ignores_its_stored_index() -> None:
     (bug,) = BUGS
     assert fault_of_lost_writes(0) is None

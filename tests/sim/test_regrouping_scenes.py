@@ -33,6 +33,7 @@ def test_it_follows_when_nodes_come_and_go():
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_chosen_number_stays_until_auto_is_chosen():
     scene = scene_of(3, 2, groups="WITH DATA_REGION_GROUP_NUM=3")
     scene.add()

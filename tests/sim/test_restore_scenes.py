@@ -98,6 +98,7 @@ def play(seed, directory, **knobs):
     assert before == {path: points_of(scene, f"{path}_old") for path in databases}, "points differ"
 
 
+@pytest.mark.long
 def test_a_few_restored_databases_have_every_acknowledged_point(tmp_path):
     play(0, tmp_path, databases=4)
 

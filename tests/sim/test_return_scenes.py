@@ -57,6 +57,7 @@ def test_before_format_10_the_node_waits_with_all_its_files():
     assert scene.store.awaited is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victim", ["receiver", pytest.param("source", marks=pytest.mark.long)])
 def test_either_side_is_killed_after_each_step(victim):
     scene = ReturnScene().begin()
@@ -96,6 +97,7 @@ def test_the_receiver_loses_its_power_at_ever_later_writes(group_count):
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("step_count", [1, *(pytest.param(count, marks=pytest.mark.long) for count in (2, 3))])
 def test_the_copy_ends_from_a_restarted_survivor_that_cannot_commit(step_count, monkeypatch):
     """The survivor has never flushed the missed entries, so it would rather send those."""
@@ -133,6 +135,7 @@ def rescued(directory, *nodes):
     return {device: dict(read_all(bench.store, f"{device}.v")) for device in DEVICES}, source.findings.losses
 
 
+@pytest.mark.long
 def test_check_and_the_rescue_read_an_incomplete_directory(tmp_path):
     scene = ReturnScene().begin()
     scene.absent.start()
@@ -164,6 +167,7 @@ def test_check_and_the_rescue_read_an_incomplete_directory(tmp_path):
     assert (scene.points, []) == rescued(tmp_path / "both", scene.absent, scene.survivor)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", ["1", *(pytest.param(seed, marks=pytest.mark.long) for seed in "23")])
 @pytest.mark.parametrize("is_header", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_a_node_rejoins_with_room_only_for_what_differs(is_header, seed):

@@ -36,6 +36,7 @@ def has_every_point(scene):
 # ---- each group goes on from its most complete log ----
 
 
+@pytest.mark.long
 def test_three_nodes_that_start_together_go_on_from_the_newest_copy():
     scene = copied_while_a_client_writes(3, 0)
     scene.start_together()
@@ -135,6 +136,7 @@ def rescued_points(scene, directory):
     return sum(file.rows for part in parts for file in part.content.files), sum(len(part.buckets) for part in parts)
 
 
+@pytest.mark.long
 def test_a_target_from_before_a_move_refuses_reads_and_the_copies_have_the_points(tmp_path):
     scene = spread_after_the_target_was_copied(0)
     assert None is scene.fault()
@@ -208,6 +210,7 @@ def test_a_database_whose_purge_was_lost_is_reported_and_can_be_dropped():
     assert_that_a_drop_frees_the_name(scene, database)
 
 
+@pytest.mark.long
 def test_the_points_of_a_dropped_database_are_not_read_as_those_of_the_next_one():
     scene, database = dropped_after_its_group_was_copied(is_created_again=True)
     for node in scene.nodes:

@@ -141,6 +141,7 @@ def refusing_rows(*errors):
         yield
 
 
+@pytest.mark.long
 def test_a_query_waits_until_a_member_has_a_replica_and_ends_with_702_if_none_gets_one(scene):
     database = scene.space.databases[0]
     node, select = without_replica(scene, database), f"SELECT * FROM {database}.**"
@@ -155,6 +156,7 @@ def test_a_query_waits_until_a_member_has_a_replica_and_ends_with_702_if_none_ge
     assert "no retry succeeded in time" in error.message
 
 
+@pytest.mark.long
 def test_a_moved_slot_is_recognised_even_if_another_member_has_no_replica_or_refuses(scene):
     before, begun = scene.owners(), []
     for path in before:

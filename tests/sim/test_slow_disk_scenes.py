@@ -52,10 +52,12 @@ def test_calls_through_the_other_nodes_take_their_usual_time_within_30_seconds(s
     scene.check_everything()
 
 
+@pytest.mark.long
 def test_a_slow_disk_is_found_although_writes_are_rare():
     play_idle_slow_disk(SlowDiskScene().begin())
 
 
+@pytest.mark.long
 def test_strong_reads_through_the_slow_node_do_not_wait_for_its_disk():
     play_reads_at_the_slow_node(SlowDiskScene().begin())
 
@@ -92,6 +94,7 @@ def test_two_slow_disks_of_five_both_lose_their_groups():
     assert sorted(map(warning_about, (scene.victim, second))) == sorted(problems(scene))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stalls", [Stalls(4_000, 15_000), pytest.param(Stalls(900, 5_000), marks=long)], ids=str)
 def test_a_disk_that_stalls_again_and_again_loses_its_groups_once(stalls):
     scene = SlowDiskScene().begin()
@@ -136,6 +139,7 @@ def test_groups_return_a_while_after_the_disk_is_well_and_later_after_a_relapse(
 # ---- all disks are slow ----
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, pytest.param(7, marks=long)])
 def test_nothing_moves_if_all_disks_are_slow(nodes):
     """Of seven nodes, four are idle, and have to test their disks."""
@@ -228,6 +232,7 @@ def never_leads_while(scene, small, duration_ms):
     assert [] == scene.led_by(small)
 
 
+@pytest.mark.long
 def test_a_node_that_avoids_leading_takes_no_group_when_the_others_stop_or_crash_in_turn():
     scene = SlowDiskScene(avoiding=[1]).begin()
     small, first, second = scene.nodes

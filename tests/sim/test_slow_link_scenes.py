@@ -71,6 +71,7 @@ def play_large_write():
     return scene
 
 
+@pytest.mark.long
 def test_a_large_write_crosses_each_slow_link_once_and_without_an_election():
     scene = play_large_write()
     heartbeat_bytes = 350_000
@@ -148,6 +149,7 @@ def play_tunnel():
     return scene
 
 
+@pytest.mark.long
 def test_a_header_whose_link_drops_large_packets_leads_nothing_until_the_link_is_repaired():
     scene = play_tunnel()
     for asked in ([scene.follower, scene.third], [scene.header], scene.nodes):

@@ -77,6 +77,7 @@ def test_a_full_node_for_which_another_removal_waits_is_removed_while_it_runs(no
     scene.check_ends(3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("replicas", "series_bytes", "way_out"),
     [

@@ -49,12 +49,14 @@ def off_while_written(rows: int) -> Scene:
     return scene
 
 
+@pytest.mark.long
 def test_a_node_that_was_off_for_a_while_copies_no_files(installs: list[int]) -> None:
     scene = off_while_written(2 * KEPT)
     assert any(member.store.covered.index > KEPT for member in scene.nodes[1].node.groups)  # the log could be shorter
     assert installs == []
 
 
+@pytest.mark.long
 def test_no_slot_is_read_while_a_snapshot_replaces_the_content(installs: list[int]) -> None:
     off_while_written(15 * KEPT)
     assert installs

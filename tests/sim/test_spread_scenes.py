@@ -62,6 +62,7 @@ MOMENTS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "moment", [pytest.param(each, marks=() if each == "installed" else pytest.mark.long) for each in MOMENTS]
 )

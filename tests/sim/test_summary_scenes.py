@@ -59,6 +59,7 @@ def check_answers(scene, values):
         assert [[len(TIMES)], [len(TIMES)], [0]] == [each.values.tolist() for each in counts.columns]
 
 
+@pytest.mark.long
 def test_summaries_follow_a_late_point_a_power_cut_a_move_and_a_drop():
     scene = SpreadScene().begin()
     fill(scene)
@@ -105,6 +106,7 @@ def files_for(scene, statement, node):
     return len({call.args[1].directory_path for call in index_of.mock_calls})
 
 
+@pytest.mark.long
 def test_the_statements_of_a_chart_need_no_more_files_in_an_older_database():
     scene = SpreadScene().begin()
     device = f"{scene.database}.a"
@@ -169,6 +171,7 @@ def test_explain_names_the_sources_that_a_query_then_reads():
         assert ("summaries" in expected) == runs.called, statement
 
 
+@pytest.mark.long
 def test_an_old_history_gets_summaries_only_after_the_upgrade():
     scene = SpreadScene()
     for node in scene.nodes:

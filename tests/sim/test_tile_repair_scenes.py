@@ -54,6 +54,7 @@ def tiles_at(node):
     return [f"data/{member.group}/{file.directory_path}" for file in tiles]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("absent", [(), (TurnOff(2),)], ids=["three start", "two survive"])
 @pytest.mark.parametrize(
     ("history", "limits"), [(HISTORY, LIMITS), (HISTORY_OF_KINDS, LIMITS_OF_KINDS)], ids=["bands", "kinds"]
@@ -119,6 +120,7 @@ def test_a_file_that_a_repair_has_replaced_does_not_stay_open(monkeypatch):
     check(Setup(nodes=3, replicas=3, limits=LIMITS), *HISTORY, Order(), repair)
 
 
+@pytest.mark.long
 def test_tiles_that_differ_from_their_twins_are_reported_and_wait_for_the_third_replica(distinct_footers, monkeypatch):
     monkeypatch.setattr(PeriodChecksums, "stored_in", lambda checksums, tile: Checksum(1, 1))
 

@@ -110,11 +110,13 @@ STORIES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", dict.fromkeys(story for story, _ in STORIES))
 def test_no_result_is_lost(story):
     story()
 
 
+@pytest.mark.long
 def test_no_result_of_a_spread_database_is_lost():
     a_ttl_comes_before_the_history_is_reported(nodes=4)
 
@@ -211,6 +213,7 @@ def test_a_wait_of_zero_deletes_at_once():
         assert ["query_results_lost", "query_failing"] == scene.problems()
 
 
+@pytest.mark.long
 def test_a_low_disk_of_a_follower_ends_the_wait():
     scene = begun(3)
     with failing_runs():
@@ -248,6 +251,7 @@ def test_a_query_does_not_look_done_right_after_history_was_written():
         assert report.busy_s < 20 < 29 * 60 < report.lag_s
 
 
+@pytest.mark.long
 def test_before_format_5_nothing_waits_and_nothing_new_is_stored():
     scene = QueryScene(3, old_format=FORMAT_4)
     scene.sql(FINE)

@@ -89,6 +89,7 @@ def refuse_snapshots(monkeypatch, errors):
     monkeypatch.setattr(SnapshotReceiver, "receive", refusing)
 
 
+@pytest.mark.long
 def test_a_late_point_at_the_end_of_an_absence_makes_the_log_cheaper_and_each_return_chooses_anew(scene):
     scene.begin().miss_new_rows()
     scene.miss_late_point()

@@ -112,6 +112,7 @@ def test_a_result_stays_when_its_earlier_point_expires_and_a_later_change_is_a_l
     assert (LossCause.PARTLY_EXPIRED, scene.start + 30_000, scene.start + 39_999) == (loss.cause, loss.first, loss.last)
 
 
+@pytest.mark.long
 def test_a_leader_whose_clock_is_behind_does_not_cut_a_value_short():
     call = WeightedCall("time_weighted_sum", "s", max_gap=COARSE_MS)
     scene = begun(call, nodes=3)
@@ -123,6 +124,7 @@ def test_a_leader_whose_clock_is_behind_does_not_cut_a_value_short():
     assert_right(scene, call)
 
 
+@pytest.mark.long
 def test_such_a_query_needs_format_6_and_outlives_a_restart():
     scene = QueryScene(3, old_format=FORMAT_5)
     scene.write("d", [scene.start], 4)

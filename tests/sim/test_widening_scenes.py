@@ -43,6 +43,7 @@ def test_a_pipe_widens_its_target_and_sends_no_point_again():
     assert not sites.verify()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("side", ["edge", "both"])
 @pytest.mark.parametrize("calls", range(1, 9))
 def test_a_widening_at_any_call_of_a_round_loses_nothing(side, calls):

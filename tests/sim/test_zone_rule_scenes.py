@@ -75,6 +75,7 @@ class ZoneScene(QueryScene):
         self.come_to_rest()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("hours", "old_format"), [(1, None), (-1, None), (1, FORMAT_7)])
 def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, old_format):
     install("2025b", OLD_RULES)
@@ -97,6 +98,7 @@ def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, o
     assert [24 - hours, 24] == lengths
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("followed", ["root.raw", pytest.param("root.daily", marks=pytest.mark.long)])
 @pytest.mark.parametrize(("hours", "futile_update"), [(1, None), (-1, None), (1, "2025c")])
 def test_the_advice_for_outdated_rules_moves_the_days_and_stores_none_twice(install, hours, futile_update, followed):

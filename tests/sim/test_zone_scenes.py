@@ -131,6 +131,7 @@ def test_each_zone_may_fail_after_growth_node_by_node(first, later):
     scene.assert_survives_each_zone()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first", "later", "seed"),
     [("aab", "ccb", "1"), *(long("abc", "aabbcc", seed) for seed in "12"), long("aab", "ccb", "2")],
@@ -198,6 +199,7 @@ def test_an_upgraded_cluster_warns_and_its_advice_repairs_the_ring(seed):
     scene.assert_survives_each_zone()
 
 
+@pytest.mark.long
 def test_the_log_keeps_the_zone_of_a_dead_node_and_follows_a_changed_setting():
     scene = ZoneScene("abc", log_keep_entries=6).boot()
     third = scene.nodes[2]

@@ -308,6 +308,7 @@ def test_only_the_administrator_may_copy_or_restore(server, dest, tmp_path):
     assert not (tmp_path / "stolen").exists()
 
 
+@pytest.mark.long
 def test_many_rows_and_long_texts_arrive_in_several_calls(server, other, dest):
     with server.session() as session:
         for device in range(3):
@@ -386,6 +387,7 @@ def test_a_damaged_file_of_a_stopped_node_costs_only_its_rows(server, other, des
     assert before == other.content("root.plant")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damaged", ["data/*/root.z/*.parquet", "data/*/root.plant/*.parquet", "data/*/manifest*"])
 def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest, tmp_path, damaged):
     fill_plant(server)

@@ -116,6 +116,7 @@ whole_and_spread = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.long
 @whole_and_spread
 def test_a_series_is_widened_twice_and_deleted_and_no_tile_is_copied(plant, monkeypatch):
     plant.load()

@@ -22,6 +22,7 @@ def dest(tmp_path):
     return tmp_path / "copy"
 
 
+@pytest.mark.long
 def test_the_copy_follows_late_points_overwrites_and_deletions(server, dest, monkeypatch):
     monkeypatch.setattr(publishing, "WINDOW_BYTES", 1)
     monkeypatch.setattr(day_files, "CELLS_IN_MEMORY", 20)

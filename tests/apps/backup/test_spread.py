@@ -73,6 +73,7 @@ def spread(server, database, count):
     wait_for(lambda: len(regions(server, database)) == count and not server.node.report().change, "the moves")
 
 
+@pytest.mark.long
 def test_all_regions_are_saved_once_and_fit_one_node(trio, other, dest):
     fill_plant(trio)
     fill(trio, "root.wide")
@@ -117,6 +118,7 @@ def test_a_restore_spreads_by_the_saved_limit_or_else_like_a_new_database(trio, 
         assert (groups, rows(server, database)) == (len(regions(trio, database)), rows(trio, database))
 
 
+@pytest.mark.long
 def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, dest, monkeypatch):
     fill(trio, "root.wide")
     trio.sql("SET TTL TO root.wide 100y")
@@ -144,6 +146,7 @@ def test_a_restore_under_another_name_outlives_an_interruption_and_moves(trio, d
     assert 2 == len(trio.sql("SHOW ALL TTL"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("before", "after", "offers"),
     [
@@ -262,6 +265,7 @@ def test_a_database_that_is_dropped_between_its_parts_is_left_out(trio, dest, mo
     assert (0, True, True) == (done.status, "0 databases" in done.out, "root.wide was dropped meanwhile" in done.err)
 
 
+@pytest.mark.long
 def test_the_published_copy_equals_sql_and_a_move_changes_no_day(trio, dest):
     def published():
         return in_duckdb(dest / "root.days", "replace(device, 'root.days', ''), epoch_ms(time), v")

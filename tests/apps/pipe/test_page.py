@@ -56,6 +56,7 @@ def test_a_pipe_sends_the_history_and_a_repair_sends_what_verify_finds_missing(e
     centre.wait_for_counts(centre.content())
 
 
+@pytest.mark.long
 def test_overwrite_lets_the_edge_win_and_can_be_undone_with_each_type_and_label(edge, centre, typed, tmp_path):
     columns = "`a.b` DOUBLE, `Time` FLOAT, `1` INT64, day DATE, at TIMESTAMP, note TEXT, raw BLOB, flag BOOLEAN"
     insert = "INSERT INTO {}.`ü b`(time, `a.b`, `Time`, `1`, day, at, note, raw, flag) ALIGNED VALUES (-5, {})"

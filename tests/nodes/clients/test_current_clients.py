@@ -575,6 +575,7 @@ def test_columns_of_show_have_the_names_that_a_version_looks_for(node, new_name,
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_client_is_sent_to_the_leader_of_its_device_and_python_is_not(trio, new_name):
     """What was written is written. Python's client would fail for ever once the node that it was sent to has died."""
     device = f"{new_name()}.d"

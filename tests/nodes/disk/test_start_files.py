@@ -53,6 +53,7 @@ def assert_survives_a_restart(server):
         assert before == server.content("root.plant")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", [flip, cut, remove])
 def test_the_periodic_check_finds_each_file_and_reports_it(frequent_checks, server, fault):
     for pattern in FILES:

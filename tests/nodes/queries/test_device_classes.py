@@ -120,6 +120,7 @@ HANG_MS = 200_000
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (0, *range(2, 16)))])
 def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch):
     random, db = Random(seed), new_name()

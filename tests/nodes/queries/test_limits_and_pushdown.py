@@ -44,6 +44,7 @@ def without(method, original):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_all_of_a_thousand_series(session, database):
     for device in range(10):
         fill(session, f"{database}.d{device}", 3, names=[f"s{number}" for number in range(100)])

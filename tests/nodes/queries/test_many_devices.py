@@ -80,6 +80,7 @@ def newest(cells):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("page_cells", [40, 1 << 20])
 def test_a_scan_has_each_row_once(sessions, fleet, page_cells, monkeypatch):
     monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)
@@ -212,6 +213,7 @@ def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
     statements = [
         "SELECT LAST * FROM {}",
@@ -307,6 +309,7 @@ def check_random_scans(session, paths, cells, random):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("page_cells", [40, pytest.param(1 << 20, marks=pytest.mark.long)])
 def test_scans_with_clauses_agree_with_the_rows_at_each_node(trio, fleet, page_cells, monkeypatch):
     monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)

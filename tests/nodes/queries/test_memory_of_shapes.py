@@ -83,6 +83,7 @@ def test_ten_rows_of_many_series_keep_no_decoded_parts(asked, order, times):
     assert [(time, *[time / 2] * len(FIELDS)) for time in times] == rows
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("order", "times"), [("ASC", TIMES), ("DESC", TIMES[::-1])])
 def test_a_result_of_many_series_is_streamed(asked, order, times):
     table = asked.query(f"SELECT * FROM root.shapes.plant ORDER BY TIME {order}").to_arrow()
@@ -145,6 +146,7 @@ def test_a_sort_with_a_limit_drops_long_rows_early(asked):
     assert ["7 9", "7 8"] == [row[2] for row in rows]
 
 
+@pytest.mark.long
 def test_a_continuous_query_takes_fewer_windows_if_their_values_are_long(pair):
     times = range(0, 6_000_000, 60_000)
     pictures = [picture(0, time) for time in times]

@@ -179,6 +179,7 @@ def halls(trio):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "statement",
     [

@@ -72,6 +72,7 @@ async def pulled(*_):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_every_node_gives_the_answer_that_pulled_points_give_and_pulls_none(trio, devices, by_points, monkeypatch):
     monkeypatch.setattr(RemoteFragments, "open_rows", pulled)
     found = at_every_node(trio, statements(devices))

@@ -240,6 +240,7 @@ def pages(request, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))])
 def test_the_results_of_adjacent_windows_add_up_to_that_of_the_whole_range(sessions, fleet, pages, seed):
     random = Random(seed)

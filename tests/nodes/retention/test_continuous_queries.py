@@ -81,6 +81,7 @@ def test_history_new_devices_late_points_overwrites_and_deletes(db):
     becomes(db, "SELECT u FROM root.means.hall.b", [(0, 8.0)])
 
 
+@pytest.mark.long
 def test_results_beside_their_source_come_to_rest(db, node):
     run(
         db,

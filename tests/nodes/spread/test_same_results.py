@@ -143,6 +143,7 @@ def has_settled(nodes, db, groups):
     return len(table(nodes).regions_of(db)) == groups and not nodes[0].report().change
 
 
+@pytest.mark.long
 def test_answers_are_the_same_before_during_and_after_moves(nodes, sessions, db):
     moved = filled(sessions[0], "root.moved", 1)
     expected = answers(sessions[0], moved)

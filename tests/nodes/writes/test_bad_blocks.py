@@ -91,6 +91,7 @@ def test_nan_and_infinities_are_values(
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @both
 def test_a_thousand_sets_of_measurements_are_written(
     node: RunningNode, current: CurrentSession, new_name: Callable[[], str], write: Write

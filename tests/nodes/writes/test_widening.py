@@ -79,6 +79,7 @@ def answer(session, query, db):
     return repr(rows(session, query.replace("$", db))).replace(db, "$")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("old, new", [("INT32", "INT64"), ("INT64", "DOUBLE"), ("FLOAT", "DOUBLE")])
 def test_each_query_answers_as_if_the_series_always_had_the_new_type(sessions, db, new_name, old, new):
     session, twin = sessions[0], new_name()
@@ -168,6 +169,7 @@ def test_an_integer_that_arrives_after_the_check_is_kept_and_refuses_the_change(
     assert [(5, ODD)] == rows(sessions[0], f"SELECT v FROM {db}.d")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("integer", [ODD, -ODD, 2**63 - 1])
 def test_one_stored_integer_refuses_a_whole_pattern_until_it_is_gone(sessions, new_name, integer):
     session, db = sessions[0], new_name()

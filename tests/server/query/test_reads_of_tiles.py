@@ -174,6 +174,7 @@ def test_a_search_for_one_row_merges_few_rows_of_the_bands(clause, time):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_clauses_over_bands_with_late_and_deleted_points_agree_with_the_series(seed):
     random = Random(seed)
@@ -236,6 +237,7 @@ def test_a_window_exists_as_long_as_any_band_has_a_row_in_it(has_summaries):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
 def test_groups_of_sparse_devices_keep_their_windows_without_values(seed):
     random = Random(seed)

@@ -109,6 +109,7 @@ def write_busily(world: World, random: Random) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_busy_log_survives_one_crash_or_failure_after_the_other() -> None:
     overwriting = 0
     for seed in range(250):

@@ -19,6 +19,7 @@ def test_a_store_holds_what_the_model_holds(seed: int) -> None:
     World(Random(seed)).run(steps=80)
 
 
+@pytest.mark.long
 def test_the_random_logs_reach_every_corner() -> None:
     happened: Counter[str] = Counter()
     for seed in range(8):

@@ -379,6 +379,7 @@ def test_replicas_hold_what_the_model_holds_while_buckets_move(seed):
     World(Random(seed)).run(steps=150)
 
 
+@pytest.mark.long
 def test_the_random_moves_reach_every_corner():
     happened = Counter()
     for seed in range(3):

@@ -208,6 +208,7 @@ def test_a_plant_answers_what_the_model_answers(seed):
     played(seed)
 
 
+@pytest.mark.long
 def test_the_plants_reach_every_kind_of_compaction():
     happened = sum(map(played, range(8)), Counter())
     assert {"split", "merge", "rewrite", "CompactionJob", "crash"} <= set(happened), happened

@@ -487,6 +487,7 @@ def replaced_path(content: MoveContent, path: str) -> Any:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=12)
 @given(seed=st.integers(0, 2**32))
 def test_random_histories_on_both_sides_move_as_they_are(seed: int) -> None:

@@ -85,6 +85,7 @@ def check(database, rows, visible="SELECT * FROM written"):
     assert sorted(counts) == sorted((device.rpartition(".")[2], n or 0, v) for device, n, v in by_device)
 
 
+@pytest.mark.long
 def test_a_ttl_with_exceptions_and_a_restore(nodes, tmp_path):
     visible = "SELECT * FROM written WHERE age < CASE WHEN id = 'd1' THEN 99 WHEN hall = 'h1' THEN 5 ELSE 15 END"
     with opened(nodes[0], "aging") as database:
@@ -115,6 +116,7 @@ def test_a_series_that_the_user_may_not_read_makes_no_row_and_passes_no_test(nod
             check(own, rows, of_hall)
 
 
+@pytest.mark.long
 def test_a_query_outlives_the_node_that_gave_its_first_page(nodes, monkeypatch):
     addresses = [node.client_address for node in nodes]
     real = NodeReader.rows

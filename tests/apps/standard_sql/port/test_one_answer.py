@@ -134,6 +134,7 @@ def compare_ports(node, root, http, connection, table, seed, device_count, quest
     assert cell_count > question_count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("device_count", [5, MANY_MATCHES + 6])
 def test_all_ports_agree(node, root, http, connection, table, device_count):
     compare_ports(node, root, http, connection, table, device_count, device_count, question_count=20)
