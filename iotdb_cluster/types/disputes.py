@@ -1,7 +1,7 @@
 """What a replica concludes from its differences with others (docs/internals/storage.md, "Outvoted replicas")."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.types.identity import NodeId
@@ -25,6 +25,11 @@ class Difference:
     def excess(self) -> Checksum:
         """Equal points cancel out. So this identifies the points that differ, whatever the borders of the range are."""
         return self.own - self.other
+
+
+def excess_of(differences: Iterable[Difference]) -> Checksum:
+    """Return the checksum that identifies all points in which some time ranges differ."""
+    return sum((difference.excess for difference in differences), Checksum())
 
 
 @dataclass(frozen=True, slots=True)

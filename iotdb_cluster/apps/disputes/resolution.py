@@ -10,7 +10,13 @@ from dataclasses import replace
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.disputes.replicas import Dispute, ReplicaFailed, Replicas, disputes_in
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.protocol.payloads.disputes import Action, DisputeListing, DisputeRequest, ListedReplica
+from iotdb_cluster.protocol.payloads.disputes import (
+    EXCESS_MODULUS,
+    Action,
+    DisputeListing,
+    DisputeRequest,
+    ListedReplica,
+)
 from iotdb_cluster.types.spans import SpanLike, overlapping
 
 POLL_S = 1.0
@@ -71,9 +77,23 @@ class Resolution:
         self._check_unchanged(listings)
         # A replica is closed for a moment, so the group keeps its majority only if they take turns.
         for node in sorted(others):
+            # The node checks its copy against its latest comparison. That may have run during the previous copy.
+            if self._excess_in(self._listing(node)) != self._excess_in(listings[node]):
+                break
             self._replace_at(node)
             self._replaced.append(node)
         return False
+
+    def _excess_in(self, listing: DisputeListing) -> int:
+        """Return the number that identifies the disputed points in which a node differs from the chosen one."""
+        excesses = [
+            difference.excess
+            for replica in listing.replicas
+            for difference in replica.differences
+            if (replica.group, difference.peer) == (self._dispute.group, self._chosen)
+            and self._concerns(difference.database, difference)
+        ]
+        return sum(excesses) % EXCESS_MODULUS
 
     def _concerns(self, database: str, times: SpanLike) -> bool:
         return database == self._dispute.database and bool(overlapping([times], [self._dispute]))

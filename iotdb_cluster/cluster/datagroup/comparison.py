@@ -11,9 +11,8 @@ A difference is reported only once both replicas protect their files of its time
 these rules.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
-from operator import attrgetter
 
 import structlog
 
@@ -53,6 +52,9 @@ LOGGED_RANGES = 10
 EXACT_READ_BYTES = 320 * MIB
 """A replica reads at most so much for one range. That is more than a partition of numbers that do not compress."""
 
+CompareWhole = Callable[[Sequence[MarkedSpan]], Awaitable[Comparison]]
+"""Compares the whole periods that overlap some time ranges, including the rows that are now in memory."""
+
 
 async def present_page(member: DataGroupMember, request: PresentRequest, deadline: Deadline) -> PresentPage:
     """The response to another replica's comparison."""
@@ -91,15 +93,24 @@ def _note_dispute(member: DataGroupMember, request: PresentRequest) -> None:
         raise Busy("a running copy may have chosen the files that it replaces before it knew of the dispute")
 
 
-async def compare_with(peer: Node, member: DataGroupMember, database: str, earlier: Sequence[Difference]) -> Comparison:
+async def compare_with(
+    peer: Node,
+    member: DataGroupMember,
+    database: str,
+    earlier: Sequence[Difference],
+    compare_whole: CompareWhole | None = None,
+) -> Comparison:
     """Compare all periods of a database with those of another member. Raise `RequestError` if that is not possible now.
 
     Both replicas have saved the times of each difference as disputed. The peer did so before it listed its periods, so
     no copy has destroyed the points that differ. That takes a second comparison if the difference is new.
+    `compare_whole` takes over if the saved checksums do not cover the disputed times.
     """
     disputed = joined(_spans_of(earlier))
+    known = earlier
     for _ in range(COMPARISON_ATTEMPTS):
-        comparison = await _compare(peer, member, database, disputed)
+        comparison = _with_known_borders(await _compare(peer, member, database, disputed, compare_whole), known)
+        known = comparison.differences
         new = [span for span in _spans_of(comparison.differences) if not lies_in(span, disputed)]
         if not new:
             return _with_unresolved(comparison, earlier)
@@ -114,18 +125,47 @@ def _spans_of(differences: Sequence[Difference]) -> list[MarkedSpan]:
     return [MarkedSpan(difference.first, difference.last) for difference in differences]
 
 
+def _with_known_borders(comparison: Comparison, known: Sequence[Difference]) -> Comparison:
+    """Keep the known time range of a difference if its periods have grown, but the same points differ.
+
+    Otherwise a range that is being written would count as a new difference at each attempt.
+    """
+    differences: list[Difference] = []
+    for pair in pair_up(comparison.differences, known):
+        is_same = len(pair.own) == len(pair.other) == 1 and pair.own[0].excess == pair.other[0].excess
+        differences += pair.other if is_same and lies_in(pair.other[0], pair.own) else pair.own
+    return Comparison(differences, comparison.skipped)
+
+
 def _with_unresolved(comparison: Comparison, earlier: Sequence[Difference]) -> Comparison:
-    """An `earlier` difference stays if some of its times were skipped, because nothing shows that it has ended."""
-    replaced = set(overlapping(earlier, comparison.differences))
-    unresolved = [each for each in overlapping(earlier, comparison.skipped) if each not in replaced]
-    return Comparison(sorted([*comparison.differences, *unresolved], key=attrgetter("first")), comparison.skipped)
+    """Keep each `earlier` difference of which some times were skipped, because nothing shows that it has ended.
+
+    A new difference replaces it only by reaching beyond it. One that lies within it may be just a part of it.
+    """
+    differences: list[Difference] = []
+    for pair in pair_up(comparison.differences, earlier):
+        unresolved = overlapping(pair.other, comparison.skipped)
+        differences += unresolved if all(lies_in(each, unresolved) for each in pair.own) else pair.own
+    return Comparison(differences, comparison.skipped)
 
 
-async def _compare(peer: Node, member: DataGroupMember, database: str, disputed: Sequence[MarkedSpan]) -> Comparison:
+async def _compare(
+    peer: Node,
+    member: DataGroupMember,
+    database: str,
+    disputed: Sequence[MarkedSpan],
+    compare_whole: CompareWhole | None,
+) -> Comparison:
     request = PresentRequest(database, LEAST_TIME, 0, tuple(DisputedTimes(span.first, span.last) for span in disputed))
     comparison, in_memory = await _compare_periods(peer, member, request)
     if not supports(member.cluster_format, Feature.DISPUTE_VERDICTS):
         return comparison
+    all_disputed = member.store.history.disputes.by_database().get(database, ())
+    if compare_whole is not None and overlapping(all_disputed, comparison.skipped):
+        spans = joined([*all_disputed, *_spans_of(comparison.differences)])
+        whole = await compare_whole(spans)
+        rest = subtracted(comparison.skipped, [*spans, *_spans_of(whole.differences), *whole.skipped])
+        comparison = Comparison(whole.differences, [*rest, *whole.skipped])
     differences = list(comparison.differences)
     compared: list[MarkedSpan] = []
     clock = member.context.clock
@@ -196,12 +236,14 @@ async def _exact_checksums(
 
 
 def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: MarkedSpan) -> Checksum | None:
-    """None if the range has rows in memory, or if its files cannot be read now, or not soon enough."""
+    """Return the checksum of a range, or None if it has rows in memory, a damaged file, or too much to read now."""
     history, path = member.store.history, present.owner.path
     if present.has_rows_in_memory(span.first, span.last):
         return None
     checksums = history.checksums_of(path, present.widened)
     periods = present.periods_within(span.first, span.last)
+    if any(map(checksums.has_damage, periods)):
+        return None
     if sum(period.size for period in periods if checksums.known(period) is None) > EXACT_READ_BYTES:
         return None
     deadline = _read_deadline(member)
@@ -260,8 +302,15 @@ async def _present(
 def _summaries(
     present: PresentDatabase, checksums: PeriodChecksums, periods: list[Period], first: int
 ) -> list[PeriodSummary]:
-    """A period that begins before `first` may be incomplete, so it gets no checksum. Nor do the rows in memory."""
-    in_files = [period.summary(checksums.known(period) if period.first >= first else None) for period in periods]
+    """Describe some periods and the rows in memory, with the saved checksums that may be compared.
+
+    A period that begins before `first` may be incomplete. One with a damaged file has no vote, because its saved
+    checksum stands for points that the replica can no longer serve.
+    """
+    in_files = [
+        period.summary(None if period.first < first or checksums.has_damage(period) else checksums.known(period))
+        for period in periods
+    ]
     return [*in_files, *(PeriodSummary(*span, size=0) for span in present.memory_spans())]
 
 

@@ -33,7 +33,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.periods import Checksum
-from iotdb_cluster.types.spans import SpanLike, overlapping
+from iotdb_cluster.types.spans import MarkedSpan, SpanLike, overlapping
 from iotdb_cluster.types.status.report import SnapshotReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause
 
@@ -116,6 +116,8 @@ class CopyAttempt:
                 self._note(self._progress)
                 self._learn_disputes(own.manifest)
                 plan = await self._plan(own.manifest, self._with_earlier_files(own.manifest))
+                # A helper may have served a range in which it has given up a file.
+                self._dispute_lost_times(own.manifest, plan.manifest, _replaced_files(own.manifest, plan.manifest))
                 if may_take_step is not None and not self._fits(plan, own.manifest) and await may_take_step():
                     plan = await self._first_step(plan, own.manifest)
                 else:
@@ -128,6 +130,8 @@ class CopyAttempt:
                 self._keep_replaced(own.manifest, plan, space_limit)
                 yield StagedCopy(plan.manifest, {file.directory_path: self._staging.path_of(file) for file in files})
                 self._installed_bytes += _size_of(plan.fetched)
+                if self._store.history.disputes.by_database():
+                    self._store.history.disputes.request_comparison()
             except RequestError as error:
                 if isinstance(error, MalformedInput):
                     self._staging.discard_damaged(in_staging)
@@ -153,8 +157,7 @@ class CopyAttempt:
     def _linked(self, own: Manifest, plan: CopyPlan) -> set[DataFile]:
         """The replaced files that stay on the disk under another name, such as in the directory of an earlier node."""
         disk, directory = self._context.disk, self._store.history.directory
-        kept = {file.directory_path for file in plan.manifest.files}
-        replaced = [file for file in own.files if file.directory_path not in kept]
+        replaced = _replaced_files(own, plan.manifest)
         return {file for file in replaced if disk.is_linked(f"{directory}/{file.directory_path}")}
 
     def _frees_space(self, plan: CopyPlan, own: Manifest) -> bool:
@@ -215,6 +218,21 @@ class CopyAttempt:
         for database in own.databases:
             if spans := self._offer.disputed_in(database.path):
                 self._store.history.disputes.add(database.path, spans)
+        self._dispute_lost_times(own, self._offer.manifest, own.files)
+
+    def _dispute_lost_times(self, own: Manifest, after: Manifest, files: Sequence[DataFile]) -> None:
+        """Mark the time ranges as disputed in which `after` has a new file loss, and one of `files` is intact.
+
+        Such a file may have the last copy of the lost rows. As in any dispute, the replica then keeps its side if it
+        can, and otherwise writes a note that `status` shows.
+        """
+        if not supports(after.format, Feature.DISPUTE_VERDICTS):
+            return
+        damaged = self._store.health.damaged_paths
+        for path, spans in _new_losses(own, after).items():
+            intact = [file for file in files if file.database == path and file.directory_path not in damaged]
+            if disputed := [span for span in spans if any(_has_times_in(file, [span]) for file in intact)]:
+                self._store.history.disputes.add(path, disputed)
 
     def _range_sources(self, own: Manifest) -> RangeSources:
         history = self._store.history
@@ -353,16 +371,19 @@ class CopyAttempt:
                 yield from (file for file in period.files if file.directory_path not in kept)
 
     def _last_copies(self, own: Manifest, plan: CopyPlan) -> Iterator[DataFile]:
-        """The replaced files that are damaged, or have times which the source has lost or has only in invalid files."""
+        """Yield the files that may have the only copy of some rows.
+
+        These are the replaced files that are damaged, or whose times the source has only in invalid files. Files with
+        times that the source has lost count even if they stay in use, because a change of nodes would drop them.
+        """
         kept = {file.directory_path for file in plan.manifest.files}
-        losses = {database.path: database.losses for database in plan.manifest.databases}
+        losses = _new_losses(own, plan.manifest)
         damaged = self._store.health.damaged_paths
         for database in (each for each in own.databases if each.path in losses):
-            lacking: list[SpanLike] = [each for each in plan.unavailable if each.database == database.path]
-            lacking += [span for loss in losses[database.path] if loss not in database.losses for span in loss.spans]
-            for file in (each for each in database.files if each.directory_path not in kept):
-                is_lacking = any(each.first <= file.max_time and file.min_time <= each.last for each in lacking)
-                if is_lacking or file.directory_path in damaged:
+            unavailable = [each for each in plan.unavailable if each.database == database.path]
+            for file in database.files:
+                has_no_source = file.directory_path in damaged or _has_times_in(file, unavailable)
+                if (has_no_source and file.directory_path not in kept) or _has_times_in(file, losses[database.path]):
                     yield file
 
     def _keep_last_copies(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
@@ -388,6 +409,21 @@ def _only_undeleted(holding: Holding) -> Holding:
 
 def _size_of(files: Iterable[DataFile]) -> int:
     return sum(file.size for file in files)
+
+
+def _new_losses(own: Manifest, after: Manifest) -> dict[str, list[MarkedSpan]]:
+    """Return, for each database in both manifests, the time ranges of the file losses that only `after` records."""
+    before = {database.path: database for database in own.databases}
+    return {each.path: each.lost_since(before[each.path]) for each in after.databases if each.path in before}
+
+
+def _has_times_in(file: DataFile, spans: Iterable[SpanLike]) -> bool:
+    return any(span.first <= file.max_time and file.min_time <= span.last for span in spans)
+
+
+def _replaced_files(own: Manifest, after: Manifest) -> list[DataFile]:
+    kept = {file.directory_path for file in after.files}
+    return [file for file in own.files if file.directory_path not in kept]
 
 
 def _new_files(plan: CopyPlan, own: Manifest) -> list[DataFile]:

@@ -128,13 +128,15 @@ class RangeSources:
 
     async def _keep_own_side(self, side: OwnSide, path: str, sources: DatabaseSources) -> None:
         """Only a person decides a dispute. So the receiver keeps its points there, unless it has missed a change."""
-        kept = self._comparable_database(side.offer, path)
-        if kept is None:
+        kept, offered = self._comparable_database(side.offer, path), self._offer.database(path)
+        if kept is None or offered is None:
             return
+        # A loss that both record does not count, because the receiver may have kept its rows in an earlier copy.
+        lost = kept.lost_since(offered)
         ranges: list[_OfferedRange] = []
         for pair in pair_up(sources.ranges, await _ranges_of(side.offer, path)):
             is_disputed = bool(overlapping([pair], side.disputed[path]))
-            is_whole = not _unknown_in(pair.other) and not any(overlapping([pair], loss.spans) for loss in kept.losses)
+            is_whole = not _unknown_in(pair.other) and not overlapping([pair], lost)
             keeps = is_disputed and is_whole and self._is_unchanged(side.offer, path, pair)
             ranges += pair.other if keeps else pair.own
         sources.ranges = ranges

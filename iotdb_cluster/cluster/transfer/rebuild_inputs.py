@@ -26,7 +26,7 @@ async def rebuild_from(
     if ours is None or theirs is None:
         return None
     # After a loss, overwritten values may have returned there. They must not replace those of intact files here.
-    doubtful: list[SpanLike] = [span for loss in theirs.losses if loss not in ours.losses for span in loss.spans]
+    doubtful: list[SpanLike] = [*theirs.lost_since(ours)]
     doubtful += [unknown for unknown in helper.unknown_in(path) if not unknown.digest]
     if overlapping([times], doubtful):
         return None

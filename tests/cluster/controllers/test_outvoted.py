@@ -22,7 +22,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan
 from tests.cluster.controllers.test_history_checks import Member
 from tests.storage.timeseries.replicas import GROUP
-from tests.storage.timeseries.test_copies import DEVICES, day, rewrite_all
+from tests.storage.timeseries.test_copies import DEVICES, day, files_of, rewrite_all
 from tests.storage.timeseries.timeseries_model import block
 
 
@@ -153,6 +153,25 @@ def test_one_replica_outvotes_no_other(voters):
     voters[2].is_closed = True
     assert [(1, 100, 109)] == voters[0].compare()
     assert [] == voters[0].withheld()
+
+
+@pytest.mark.parametrize("number", [0, 1], ids=["asked", "asking"])
+def test_a_replica_has_no_vote_on_the_saved_checksum_of_a_damaged_file(voters, number):
+    voters[0].flush(day(1, value=2))
+    for voter in voters:
+        voter.settle()
+    for voter in voters[1:]:
+        voter.store.health.note_damage(files_of(voter.bench)[1].directory_path, "a test")
+    assert ([], []) == (voters[number].compare(), voters[0].withheld())
+    assert 100 == voters[number].reach.equal_before
+
+
+def test_a_difference_is_not_replaced_by_the_part_of_it_that_a_late_row_leaves_comparable(voters):
+    voters[0].flush(point(101, 2), point(108, 2))
+    before = voters[0].compare()
+    for voter in voters:
+        voter.bench.write(point(104))
+    assert [(1, 100, 109), (2, 100, 109)] == before == voters[0].compare()
 
 
 def test_a_replica_that_is_told_of_a_difference_compares_at_once(voters, monkeypatch):

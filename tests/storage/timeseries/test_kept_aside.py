@@ -61,6 +61,48 @@ def test_a_replica_keeps_its_side_of_a_dispute_unless_it_has_missed_a_change(mis
     assert (missed_day == 3) == follower.disk.exists(UNDECIDED_DIRECTORY)
 
 
+def give_up_day(bench, number):
+    (file,) = [file for file in files_of(bench) if file.min_time <= 100 * number <= file.max_time]
+    bench.disk.remove(f"{DIRECTORY}/{file.directory_path}")
+    set_aside(bench.disk, DIRECTORY)
+    bench.reopen()
+
+
+@pytest.mark.parametrize(("missed_day", "value"), [(5, 1), (2, None)], ids=["of other times", "of the same file"])
+def test_rows_that_the_source_has_given_up_stay_in_use_or_get_a_note(missed_day, value):
+    """The second copy no longer finds the record of the loss new."""
+    absence = Absence(disk=SimDisk(Random(1)))
+    follower = absence.follower
+    last_copy = f"{DIRECTORY}/{files_of(follower)[1].directory_path}"
+    give_up_day(absence.leader, 3)
+    for missed_value in (2, 3):
+        absence.miss(day(missed_day, missed_value))
+        copy(Source(absence.leader.store, absence.leader.disk), follower.store, follower.disk)
+        assert follower.store.history.disputes.awaits_comparison
+        follower.reopen()
+        values = [follower.store.reads.value_at("root.sg.d0.s", time) for time in (300, 100 * missed_day)]
+        assert [value, missed_value] == values
+        assert (value is None) == follower.disk.exists(UNDECIDED_DIRECTORY)
+        assert f"damaged/{last_copy}" in kept_aside(follower.disk)
+
+
+def test_a_loss_is_no_dispute_for_a_replica_that_has_no_intact_file_of_its_times():
+    absence = Absence(disk=SimDisk(Random(1)))
+    store = absence.follower.store
+    store.health.note_damage(files_of(absence.follower)[1].directory_path, "a test")
+    give_up_day(absence.leader, 3)
+    copy(Source(absence.leader.store, absence.leader.disk), store, absence.follower.disk)
+    assert ({}, False) == (store.history.disputes.by_database(), absence.follower.disk.exists(UNDECIDED_DIRECTORY))
+
+
+def test_a_replica_does_not_keep_a_side_that_it_has_given_up():
+    absence = Absence(disk=SimDisk(Random(1)))
+    give_up_day(absence.follower, 3)
+    absence.follower.store.history.disputes.add("root.sg", [MarkedSpan(300, 309)])
+    absence.miss(day(6))
+    assert [2, 3, 6] == absence.catch_up()
+
+
 def test_a_replica_does_not_keep_a_side_that_is_damaged():
     absence = Absence(disk=SimDisk(Random(1)))
     store = absence.follower.store

@@ -1,6 +1,7 @@
 """A copy takes the unknown ranges of its offer from other replicas, but only if they have the points of the offer."""
 
 from dataclasses import replace
+from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -11,14 +12,17 @@ from iotdb_cluster.cluster.transfer.range_sources import RangeUnavailable, at_ha
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.pending import drive
+from iotdb_cluster.storage.timeseries.history.undecided import count_undecided
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+from tests.sim.disk import SimDisk
 from tests.storage.timeseries.conftest import DIRECTORY, Bench
 from tests.storage.timeseries.content_hash import content_hash
 from tests.storage.timeseries.replicas import GROUP, STAGED, STAGING, Source, context_of
 from tests.storage.timeseries.test_copies import DAYS, DEVICES, day, files_of, replica
+from tests.storage.timeseries.test_kept_aside import give_up_day
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 
 
@@ -139,6 +143,18 @@ def test_the_receiver_serves_itself():
     lose_day(group.leader, 1)
     lose_day(group.receiver, 4)
     assert expected == group.copy(has_helper=False)
+
+
+def test_intact_rows_that_a_helper_has_given_up_are_replaced_only_with_a_note():
+    """The receiver's intact file of day 3 lies in one range with its damaged file of day 2."""
+    group = Group()
+    group.receiver = replica(days_per_flush=1, disk=SimDisk(Random(1)))
+    group.leader = replica(days_per_flush=2)
+    for bench in (group.leader, group.receiver):
+        lose_day(bench, 2)
+    give_up_day(group.helper, 2)
+    assert content_hash(group.helper.store) == group.copy()
+    assert 1 == count_undecided(group.receiver.disk)
 
 
 def test_a_range_that_nobody_has_installs_nothing_but_all_others_are_fetched():

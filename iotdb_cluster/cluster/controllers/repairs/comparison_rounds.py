@@ -1,11 +1,13 @@
 """Compares one replica with all other voters, and saves what follows from that."""
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import product
 from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.repairs.whole_periods import compare_whole_periods
 from iotdb_cluster.cluster.datagroup.comparison import LOGGED_RANGES, compare_with
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, RequestError
@@ -80,13 +82,17 @@ class ComparisonRounds:
         """The comparisons that succeed. A peer that does not respond is added to `unreachable`."""
         member = self._member
         earlier = self._disputes.verdict_on(database).differences
+        is_for_choice = self._disputes.awaits_comparison_for_choice
         comparisons: dict[NodeId, Comparison] = {}
         for identifier in peers:
             peer = member.context.address_book.find(identifier)
             if peer is None or identifier in unreachable or is_stopping():
                 continue
+            compare_whole = partial(compare_whole_periods, peer, member, database) if is_for_choice else None
             try:
-                comparisons[identifier] = await compare_with(peer, member, database, earlier.get(identifier, ()))
+                comparisons[identifier] = await compare_with(
+                    peer, member, database, earlier.get(identifier, ()), compare_whole
+                )
             except RequestError as error:
                 log.info("replicas_not_compared", group=member.group, peer=str(peer), reason=str(error))
                 if not isinstance(error, Busy):

@@ -1,6 +1,6 @@
 """A node's side of `iotdb-cluster resolve` (docs/internals/storage.md, "Resolving a dispute")."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from threading import Lock
 from typing import NamedTuple
 
@@ -33,7 +33,7 @@ PAGE_MS = 2_000
 LISTED_DIFFERENCES = 256
 """For each peer and database. Later ones are listed when these have ended."""
 
-ReplaceRanges = Callable[[GroupId, NodeId, Sequence[UnknownRange]], Pending[None]]
+ReplaceRange = Callable[[DataGroupMember, NodeId, UnknownRange], Pending[None]]
 
 
 class _Replacement(NamedTuple):
@@ -45,10 +45,10 @@ class DisputeRequests:
     """For any thread but the runtime's. `copies` gives the progress of this node's copies, by group."""
 
     def __init__(
-        self, groups: DataGroups, replace_ranges: ReplaceRanges, copies: Callable[[], Mapping[NodeId, SnapshotReport]]
+        self, groups: DataGroups, replace_range: ReplaceRange, copies: Callable[[], Mapping[NodeId, SnapshotReport]]
     ) -> None:
         self._groups = groups
-        self._replace_ranges = replace_ranges
+        self._replace_range = replace_range
         self._copies = copies
         self._lock = Lock()
         self._replacements: dict[GroupId, _Replacement] = {}
@@ -64,7 +64,7 @@ class DisputeRequests:
         if request.action is Action.COMPARE:
             # Only a command that carries out a choice asks for this, and it asks each replica.
             member.store.history.undecided.remove(request.database, MarkedSpan(request.first, request.last))
-            await _compare_soon(member, request, deadline)
+            member.store.history.disputes.request_comparison(is_for_choice=True)
             return self._listing()
         if request.action is Action.TAKE:
             self._begin_replacement(member, request)
@@ -84,7 +84,7 @@ class DisputeRequests:
                 # Other pairs of replicas may have widened the range. A copy keeps only disputed files aside.
                 disputes.add(request.database, [span])
                 times = UnknownRange(request.database, span.first, span.last, UnknownCause.OUTVOTED)
-                outcome = self._replace_ranges(member.group, NodeId(request.source), [times])
+                outcome = self._replace_range(member, NodeId(request.source), times)
                 self._replacements[member.group] = _Replacement(request, outcome)
             elif latest.request != request:
                 raise Busy("it is still carrying out an earlier choice")
@@ -100,14 +100,6 @@ class DisputeRequests:
             return ListedReplacement(request, has_ended=True, failure=str(outcome.error or ""))
         copy = self._copies().get(NodeId(request.group), SnapshotReport(0))
         return ListedReplacement(request, has_ended=False, total_bytes=copy.total_bytes, copied_bytes=copy.copied_bytes)
-
-
-async def _compare_soon(member: DataGroupMember, request: DisputeRequest, deadline: Deadline) -> None:
-    """Late rows in memory would keep the range from being compared until the next flush."""
-    present = member.store.history.present(request.database)
-    if present is not None and present.has_rows_in_memory(request.first, request.last):
-        await member.flushing.flush_up_to(member.applied.index, deadline)
-    member.store.history.disputes.request_comparison()
 
 
 async def _read(member: DataGroupMember, request: DisputeRequest, deadline: Deadline) -> DigestPage | ValuePage:

@@ -4,35 +4,29 @@ The replica's own store makes the offer, and names these ranges as unknown. Anot
 times stay as they are, and it does not matter what the helper has there.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-import structlog
-
-from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.repairs.aligned_offers import (
+    AskHelper,
+    UnknownRangesOf,
+    has_flushed_both,
+    offers_at_one_entry,
+    own_offer,
+)
 from iotdb_cluster.cluster.datagroup.copy_attempt import wait_for_job
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.range_sources import RangeSources, at_hand
 from iotdb_cluster.cluster.transfer.rebuild_inputs import rebuild_from
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
-from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.ordering.rebuild import Rebuild
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import overlapping
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
-
-log = structlog.get_logger()
-
-HOLD_MS = 10_000
-"""A replica holds committed entries back for at most so long. Usually that takes two small flushes."""
-
-AskHelper = Callable[[LogIndex, int], Awaitable[RemoteHistory]]
-"""Gets an offer that reaches at least an entry, within a timeout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +52,7 @@ class RangeOfferMaker:
         self,
         member: DataGroupMember,
         ask: AskHelper,
-        wanted: Callable[[Manifest], Iterable[UnknownRange]],
+        wanted: UnknownRangesOf,
         *,
         may_rebuild: bool,
         tries_twins: bool,
@@ -77,9 +71,9 @@ class RangeOfferMaker:
         A range that nobody has is asked for again and again. So the first look causes no flush, and stops no merge.
         """
         helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
-        with self._own_offer() as own:
+        with own_offer(self._member, self._wanted) as own:
             first = await self._compared(own, helper)
-        aligns = bool(first.unproved) and await self._has_flushed_both()
+        aligns = bool(first.unproved) and await self.has_flushed_both()
         if not (first.served or aligns):
             yield first
             return
@@ -87,39 +81,14 @@ class RangeOfferMaker:
         with store.history.copying(), self._keeping_log(), ExitStack() as pins:
             await wait_for_job(self._context, store)
             if aligns:
-                own, helper = await self._at_one_entry(pins)
+                own, helper = await offers_at_one_entry(self._member, self._ask, self._wanted, pins)
             else:
-                own = pins.enter_context(self._own_offer())
+                own = pins.enter_context(own_offer(self._member, self._wanted))
             yield await self._compared(own, helper)
 
-    async def _has_flushed_both(self) -> bool:
-        """Empty both memories, so that the next flushes are short. False if a replica lags, or cannot flush."""
-        member, timeout_ms = self._member, self._context.settings.connection_time_out_ms
-        try:
-            helper = await self._ask(member.applied.index, timeout_ms)
-            deadline = Deadline.after(self._context.clock, timeout_ms)
-            await member.flushing.flush_up_to(helper.manifest.covered.index, deadline)
-        except RequestError as refusal:
-            log.info("replicas_not_level", group=member.group, reason=str(refusal))
-            return False
-        return True
-
-    async def _at_one_entry(self, pins: ExitStack) -> tuple[RemoteHistory, RemoteHistory]:
-        """Let this replica flush after the very entry of the helper's offer.
-
-        A range that is being written differs between any two indexes. The replica still votes and acknowledges.
-        """
-        member, runtime = self._member, self._context.runtime
-        deadline = Deadline.after(self._context.clock, HOLD_MS)
-        try:
-            await runtime.run_in_turn(lambda: member.apply_up_to(member.applied.index))
-            helper = await self._ask(member.applied.index, HOLD_MS)
-            index = helper.manifest.covered.index
-            await runtime.run_in_turn(lambda: member.apply_up_to(index))
-            await member.flushing.flush_up_to(index, deadline)
-            return pins.enter_context(self._own_offer()), helper
-        finally:
-            runtime.call_soon(lambda: member.apply_up_to(None))
+    async def has_flushed_both(self) -> bool:
+        """Flush this replica and the helper. Return False if one of them lags, or cannot flush."""
+        return await has_flushed_both(self._member, self._ask)
 
     @contextmanager
     def _keeping_log(self) -> Iterator[None]:
@@ -128,20 +97,6 @@ class RangeOfferMaker:
             yield
         finally:
             self._member.log_keeper.needed_from = None
-
-    @contextmanager
-    def _own_offer(self) -> Iterator[RemoteHistory]:
-        store = self._member.store
-        history, snapshot = store.history, store.snapshots.take()
-        try:
-            offer = RemoteHistory.of_manifest(
-                snapshot.manifest, history.directory, lambda each: history.checksums_of(each.path, each.widened)
-            )
-            has_checksums = supports(self._member.cluster_format, Feature.PERIOD_CHECKSUMS)
-            unknown = tuple(sorted(self._wanted(snapshot.manifest)))
-            yield replace(offer, unknown=unknown, is_own=True, has_checksums=has_checksums)
-        finally:
-            store.snapshots.release(snapshot)
 
     async def _compared(self, own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
         """A tile is rebuilt, because its period is large. Any other file is if the helper lacks its whole range."""

@@ -9,6 +9,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.spans import overlaps
 from iotdb_cluster.types.status.report import UnavailableReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -27,6 +28,7 @@ class RangeSearch:
         self._served: set[UnknownRange] = set()
         self._refused: dict[NodeId, set[UnknownRange]] = {}
         self._with_invalid: set[NodeId] = set()
+        self._given_up: dict[NodeId, set[UnknownRange]] = {}
         self._unusable: dict[bytes, UnknownRange] = {}
         """By their digests, the files that were fetched in vain. Their members may not notice that for weeks."""
 
@@ -35,6 +37,7 @@ class RangeSearch:
         self._refused.setdefault(source, set()).update(offers.refused)
         if any(unknown.cause is UnknownCause.INVALID for unknown in offers.helper.unknown):
             self._with_invalid.add(source)
+        self._given_up.setdefault(source, set()).update(each for each in offers.refused if _is_given_up(each, offers))
 
     def note_unusable(self, file: DataFile, cause: UnknownCause) -> None:
         self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest)
@@ -53,6 +56,15 @@ class RangeSearch:
         """True if invalid files may be all that has kept a member from serving a range which nobody else serves."""
         return source in self._with_invalid and bool(self.decayed_and_unserved(self._refused[source]))
 
+    def given_up_by(self, source: NodeId, others: Sequence[NodeId]) -> set[UnknownRange]:
+        """Return the damaged ranges that all other members have refused, and in which `source` has given up a file.
+
+        Replicas that did not know of their damage yet may have outvoted `source` for lacking these rows. Their votes
+        must not block the repair once none of them can serve the rows either.
+        """
+        refused = [self._refused.get(node, set()) for node in others]
+        return self._given_up.get(source, set()).intersection(*refused) - self._served
+
     def decayed_and_unserved(self, ranges: Iterable[UnknownRange]) -> list[UnknownRange]:
         return [each for each in ranges if each.cause is UnknownCause.DECAYED and each not in self._served]
 
@@ -62,6 +74,7 @@ class RangeSearch:
         self._served = set()
         self._refused = {}
         self._with_invalid = set()
+        self._given_up = {}
 
     def _unavailable(self, member: DataGroupMember, others: Sequence[NodeId]) -> Iterator[UnavailableReport]:
         """A damaged range that a member serves is left out. It only waits, for example for room."""
@@ -77,3 +90,9 @@ class RangeSearch:
                     is_invalid=unknown.cause is UnknownCause.INVALID,
                     awaited=tuple(node for node in others if unknown not in self._refused.get(node, ())),
                 )
+
+
+def _is_given_up(damaged: UnknownRange, offers: RangeOffers) -> bool:
+    """Return True if the helper has a file loss in a damaged range, and this replica has no record of it yet."""
+    ours, theirs = offers.own.database(damaged.database), offers.helper.database(damaged.database)
+    return ours is not None and theirs is not None and any(overlaps(damaged, span) for span in theirs.lost_since(ours))

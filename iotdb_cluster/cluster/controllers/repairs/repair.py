@@ -30,6 +30,7 @@ from iotdb_cluster.cluster.controllers.repairs.incomplete_replicas import Incomp
 from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOfferMaker, RangeOffers
 from iotdb_cluster.cluster.controllers.repairs.range_search import RangeSearch
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
+from iotdb_cluster.cluster.controllers.repairs.whole_periods import check_choice
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
     committed_in,
@@ -56,10 +57,12 @@ from iotdb_cluster.storage.timeseries.ordering.rebuild import TwinDiffers
 from iotdb_cluster.storage.timeseries.parquet.aside import keep_aside, move_aside
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.disputes import Difference
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.spans import overlapping
 from iotdb_cluster.types.status.report import SnapshotReport, UnavailableReport
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
@@ -110,11 +113,13 @@ class DamagedGroup:
 
 
 class _Choice(NamedTuple):
-    """A person wants the points that `source` has in these ranges, whose cause is OUTVOTED."""
+    """A person's wish for the points that `source` has in a time range, whose cause is OUTVOTED."""
 
     group: GroupId
     source: NodeId
-    ranges: tuple[UnknownRange, ...]
+    times: UnknownRange
+    shown: Sequence[Difference]
+    """How this replica differed from the source in that range when the choice arrived."""
     outcome: Pending[None]
 
 
@@ -160,9 +165,10 @@ class RepairController:
             self._damaged[group] = DamagedGroup(damage, recovered)
         return bool(others)
 
-    def replace_ranges(self, group: GroupId, source: NodeId, ranges: Sequence[UnknownRange]) -> Pending[None]:
-        """Try once to take these times from a member, even if it is outvoted there. For any thread."""
-        choice = _Choice(group, source, tuple(ranges), Pending())
+    def replace_range(self, member: DataGroupMember, source: NodeId, times: UnknownRange) -> Pending[None]:
+        """Try once to take a time range from another replica, even if that one is outvoted there. For any thread."""
+        differences = member.store.history.disputes.verdict_on(times.database).differences.get(source, ())
+        choice = _Choice(member.group, source, times, overlapping(differences, [times]), Pending())
         self._choices.append(choice)
         return choice.outcome
 
@@ -277,21 +283,27 @@ class RepairController:
         self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
 
     async def _ask_each_member(self, group: GroupId, damaged: DamagedGroup, end: Pending[None]) -> None:
-        """Each member serves the ranges that it can. Invalid files are the last resort for a decayed range."""
+        """Ask each other member for the damaged ranges that it can serve.
+
+        There are two last resorts for a range that nobody serves: invalid files, and then a member that is outvoted
+        where it has given up a file.
+        """
         if damaged.recovered is not None:
             others = self._other_voters(log_of(damaged.recovered).membership)
         else:
             member = self._groups.get(group)
             others = [] if member is None else self._other_voters(member.raft.membership)
         sources = [node for node in map(self._context.address_book.find, others) if node is not None]
-        for takes_invalid, source in product((False, True), sources):
+        for accepted, source in product((None, UnknownCause.INVALID, UnknownCause.OUTVOTED), sources):
             if end.done or self._is_over(group):
                 return
-            if takes_invalid and not damaged.search.may_serve_invalid(source.identifier):
+            if accepted is UnknownCause.INVALID and not damaged.search.may_serve_invalid(source.identifier):
+                continue
+            if accepted is UnknownCause.OUTVOTED and not damaged.search.given_up_by(source.identifier, others):
                 continue
             self._open_damaged_store(group, damaged, end)
             try:
-                await self._repair(source, group, takes_invalid=takes_invalid)
+                await self._repair(source, group, accepted, others)
             except RequestError as error:
                 log.info("data_group_not_repaired_yet", group=group, source=str(source), reason=str(error))
                 if isinstance(error, TwinDiffers):
@@ -319,7 +331,11 @@ class RepairController:
         at_least = last_dropped(damaged.recovered.snapshot)
         damaged.damaged_store = self._maker.open_damaged_store(store_directory(NodeId(group)), at_least, on_read)
 
-    async def _repair(self, source: Node, group: GroupId, *, takes_invalid: bool) -> None:
+    async def _repair(
+        self, source: Node, group: GroupId, accepted: UnknownCause | None, others: Sequence[NodeId]
+    ) -> None:
+        """Repair what one of the `others` can serve, including its unknown ranges of the `accepted` cause."""
+        takes_invalid = accepted is UnknownCause.INVALID
         member, search = self._groups.get(group), self._damaged[group].search
         if member is None:
             await self._repair_closed(source, group)
@@ -327,9 +343,10 @@ class RepairController:
 
         def wanted(own: Manifest) -> Iterable[UnknownRange]:
             ranges = member.store.history.damaged_ranges(own.files)
+            if accepted is UnknownCause.OUTVOTED:
+                return ranges & search.given_up_by(source.identifier, others)
             return search.decayed_and_unserved(ranges) if takes_invalid else ranges
 
-        accepted = UnknownCause.INVALID if takes_invalid else None
         maker = await self._offer_maker(member, source, wanted, search, accepted)
         async with maker.offers() as offers:
             search.note_offers(source.identifier, offers)
@@ -377,13 +394,16 @@ class RepairController:
         if member is None or source is None or choice.source not in self._other_voters(member.raft.membership):
             raise UnknownGroup(f"this node and node {choice.source} are not two replicas of data group {choice.group}")
         search = RangeSearch()
-        maker = await self._offer_maker(member, source, lambda own: choice.ranges, search, UnknownCause.OUTVOTED)
+        maker = await self._offer_maker(member, source, lambda own: [choice.times], search, UnknownCause.OUTVOTED)
+        # The comparisons have seen the deletions in memory, so the offers that are checked against them must, too.
+        # If a full disk prevents that, the check decides whether the older offers will do.
+        await maker.has_flushed_both()
         async with maker.offers() as offers:
-            if unserved := set(choice.ranges) - offers.served:
-                raise RangeUnavailable.of(min(unserved))
-            if offers.served:
-                await self._take_ranges(member, offers, search, takes_invalid=False)
-        log.warning("ranges_replaced", group=choice.group, source=str(source), ranges=len(choice.ranges))
+            if not offers.served:
+                raise RangeUnavailable.of(choice.times)
+            await check_choice(member, offers, choice.times, choice.shown)
+            await self._take_ranges(member, offers, search, takes_invalid=False)
+        log.warning("ranges_replaced", group=choice.group, source=str(source), ranges=1)
 
     async def _offer_maker(
         self,

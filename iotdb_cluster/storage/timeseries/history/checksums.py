@@ -50,6 +50,10 @@ class PeriodChecksums:
         """The `directory_path` of each file that is known to be damaged. It grows with what is found."""
         return self._place.health.damaged
 
+    def has_damage(self, period: Period) -> bool:
+        """Return True if a file of the period is known to be damaged."""
+        return any(file.directory_path in self.damaged for file in period.files)
+
     def keys(self, period: Period) -> set[bytes]:
         """The keys of the cache that are worth keeping for a period."""
         tiles = [replace(period, files=(file,)) for file in period.files if file.is_tile]

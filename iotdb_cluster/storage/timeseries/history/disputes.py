@@ -50,6 +50,7 @@ class Disputes:
         self._saved_verdicts: Mapping[str, Verdict] = {}
         self._is_closed = False
         self.comparison_requests = 0
+        self._last_choice_request = 0
         self.served_requests = 0
         """The value of `comparison_requests` at the beginning of the last comparison that has ended."""
         if disk.exists(self._path):
@@ -75,9 +76,16 @@ class Disputes:
     def awaits_comparison(self) -> bool:
         return self.comparison_requests > self.served_requests
 
-    def request_comparison(self) -> None:
+    @property
+    def awaits_comparison_for_choice(self) -> bool:
+        return self._last_choice_request > self.served_requests
+
+    def request_comparison(self, *, is_for_choice: bool = False) -> None:
+        """Ask for a comparison soon. One for `resolve --take` may flush, so that it can compare whole periods."""
         with self._lock:
             self.comparison_requests += 1
+            if is_for_choice:
+                self._last_choice_request = self.comparison_requests
 
     def add(self, database: str, spans: Iterable[MarkedSpan]) -> None:
         """The times are durable when this returns. Many spans are joined, so they may cover more."""

@@ -56,7 +56,7 @@ class SettledPeriods:
             for period in _beginning_in(page, following, files, deletions):
                 if period.is_expiring(expiry_times) or checksums.known(period) is not None:
                     continue
-                is_intact = not any(file.directory_path in checksums.damaged for file in period.files)
+                is_intact = not checksums.has_damage(period)
                 if is_intact and period.first not in self._visited and all(file in settled for file in period.files):
                     self._visited.add(period.first)
                     yield period

@@ -119,6 +119,10 @@ class DatabaseContent:
     generation: Generation = OLD_GENERATION
     losses: tuple[FileLoss, ...] = ()
 
+    def lost_since(self, other: "DatabaseContent") -> list[MarkedSpan]:
+        """Return the time ranges of the file losses that this content records, and `other` does not."""
+        return [span for loss in self.losses if loss not in other.losses for span in loss.spans]
+
     @property
     def widened(self) -> WidenedSeries:
         of_device: dict[str, WideKeys] = {}

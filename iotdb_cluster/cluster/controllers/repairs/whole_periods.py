@@ -1,0 +1,89 @@
+"""Compares the whole periods that `resolve --take` replaces (docs/internals/storage.md, "Resolving a dispute").
+
+A routine comparison stops at the first row in memory, but a copy can only replace whole periods. So a choice needs a
+comparison of whole periods twice: to keep it from changing points that nobody was shown, and to find the replicas equal
+afterwards, although late rows keep arriving. It reads two offers, whose files do not change while writes go on.
+"""
+
+from collections.abc import Sequence
+from contextlib import ExitStack
+
+from iotdb_cluster.cluster.controllers.repairs.aligned_offers import has_flushed_both, offers_at_one_entry
+from iotdb_cluster.cluster.controllers.repairs.range_offers import RangeOffers
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.transfer.remote_history import RemoteHistory
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.protocol.payloads.periods import Detail
+from iotdb_cluster.types.disputes import Comparison, Difference, excess_of
+from iotdb_cluster.types.identity import LogIndex, Node
+from iotdb_cluster.types.periods import Checksum, sum_of
+from iotdb_cluster.types.spans import MarkedSpan, SpanLike, overlapping, pair_up, subtracted
+from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
+
+
+async def compare_whole_periods(
+    peer: Node, member: DataGroupMember, database: str, spans: Sequence[MarkedSpan]
+) -> Comparison:
+    """Flush both replicas at one entry, and compare all periods that overlap `spans`. Raise `RequestError`."""
+    peers, history = member.context.peers, member.store.history
+    received: list[RemoteHistory] = []
+
+    async def ask(at_least: LogIndex, timeout_ms: int) -> RemoteHistory:
+        data = await peers.offer_store(peer, member.group, at_least, is_paged=True, timeout_ms=timeout_ms)
+        received.append(RemoteHistory.of(data, peers.list_periods))
+        return received[-1]
+
+    if not await has_flushed_both(member, ask):
+        raise Busy(f"this replica or that of {peer} lags, or cannot flush")
+    with ExitStack() as pins:
+        own, other = await offers_at_one_entry(member, ask, lambda manifest: (), pins)
+        if own.manifest.covered != other.manifest.covered or own.database(database) is None:
+            raise Busy(f"this replica and that of {peer} have not flushed {database} at the same entry")
+        damaged = history.damaged_ranges(own.manifest.files)
+        comparison = await _compare_offers(own, other, database, spans, [*damaged, *other.unknown])
+    for offer in received:
+        await offer.withdraw(database)
+    return comparison
+
+
+async def check_choice(
+    member: DataGroupMember, offers: RangeOffers, chosen: UnknownRange, shown: Sequence[Difference]
+) -> None:
+    """Raise `Busy` unless replacing the chosen range changes exactly the points of the `shown` differences.
+
+    A flush or a compaction may have extended its periods since the last comparison. Periods with a damaged file cannot
+    be compared. They are replaced as in any repair.
+    """
+    damaged = list(member.store.history.damaged_ranges(member.store.files.data_files()))
+    span = MarkedSpan(chosen.first, chosen.last)
+    comparison = await _compare_offers(offers.own, offers.helper, chosen.database, [span], damaged)
+    comparable = set(shown).difference(overlapping(shown, comparison.skipped))
+    if comparison.differences and excess_of(comparison.differences) != excess_of(comparable):
+        raise Busy("its files of that time range differ in other points than its last comparison has found")
+
+
+async def _compare_offers(
+    own: RemoteHistory,
+    other: RemoteHistory,
+    database: str,
+    spans: Sequence[MarkedSpan],
+    unknown: Sequence[UnknownRange],
+) -> Comparison:
+    """Compare the periods that overlap `spans`, and skip those that overlap a damaged range among `unknown`."""
+    damaged = [each for each in unknown if each.database == database and each.cause is not UnknownCause.OUTVOTED]
+    pairs = overlapping(list(pair_up(await own.periods(database), await other.periods(database))), spans)
+    ranges = [MarkedSpan(pair.first, pair.last) for pair in pairs]
+    skipped = overlapping(ranges, damaged)
+    differences: list[Difference] = []
+    for span in subtracted(ranges, skipped):
+        ours, theirs = await _checksum_in(own, database, span), await _checksum_in(other, database, span)
+        if ours is None or theirs is None:
+            skipped.append(span)
+        elif ours != theirs:
+            differences.append(Difference(span.first, span.last, ours, theirs))
+    return Comparison(differences, skipped)
+
+
+async def _checksum_in(offer: RemoteHistory, database: str, span: SpanLike) -> Checksum | None:
+    periods = await offer.periods(database, span.first, span.last, Detail.ALL_CHECKSUMS)
+    return sum_of(period.checksum for period in periods)
