@@ -1,6 +1,6 @@
 """All structs of the interface and of our extension.
 
-thriftpy2 creates these classes from the IDL.
+`idl` creates these classes from the declarations of the IDL.
 `python -m iotdb_cluster.protocol.wire.stubs` writes their types to `structs.pyi`.
 Required fields of a decoded struct are never None.
 """

@@ -1,8 +1,22 @@
-"""Writes `structs.pyi` and `structs_v3.pyi`, the types of the structs that thriftpy2 creates at run time."""
+"""Writes the files that are generated from the IDL. `make fix` does that, too.
+
+`structs.pyi` and `structs_v3.pyi` have the types of the structs, whose classes are created at run time.
+`generated_declarations.py` spares clients the parser of the IDL.
+"""
 
 from pathlib import Path
 
-from iotdb_cluster.protocol.wire.idl import MIRRORED, FieldType, Interface, Kind, Struct
+from iotdb_cluster.protocol.wire.declarations import parse_declarations
+from iotdb_cluster.protocol.wire.idl import (
+    MIRRORED_FILES,
+    FieldType,
+    Interface,
+    Kind,
+    Struct,
+    load_interface,
+    mirrored_checksum,
+    thrift_directory,
+)
 from iotdb_cluster.protocol.wire.structs_v3 import INTERFACE
 
 DIRECTORY = Path(__file__).parent
@@ -17,6 +31,14 @@ class _Struct: ...
 _HEAD_V3 = _HEAD.replace(
     "transform\n", "transform\n\nfrom iotdb_cluster.protocol.wire.idl import Interface\n\nINTERFACE: Interface\n", 1
 )
+_DECLARATIONS_HEAD = """\
+# Made from thrift/*.thrift by `python -m iotdb_cluster.protocol.wire.stubs`.
+# ruff: noqa: E501
+# fmt: off
+\"""The declarations of `extension.thrift` and its includes, in the form that `declarations.py` describes.\"""
+
+from typing import Any
+"""
 
 
 def python_type(type: FieldType) -> str:
@@ -34,8 +56,26 @@ def python_type(type: FieldType) -> str:
 
 
 def stubs() -> dict[str, str]:
-    """The stubs, by file name."""
-    return {"structs.pyi": _stub(_HEAD, MIRRORED), "structs_v3.pyi": _stub(_HEAD_V3, INTERFACE)}
+    """The content of the generated files, by file name."""
+    return {
+        "structs.pyi": _stub(_HEAD, load_interface(MIRRORED_FILES[0])),
+        "structs_v3.pyi": _stub(_HEAD_V3, INTERFACE),
+        "generated_declarations.py": _declarations(),
+    }
+
+
+def _declarations() -> str:
+    declared = parse_declarations(thrift_directory() / MIRRORED_FILES[0])
+    lines = [_DECLARATIONS_HEAD, f"CHECKSUM = {mirrored_checksum()}", "", "STRUCTS: dict[str, Any] = {"]
+    lines += [f"    {name!r}: {fields!r}," for name, fields in declared.structs.items()]
+    lines += ["}", "", "SERVICES: dict[str, Any] = {"]
+    for service, methods in declared.services.items():
+        lines += [
+            f"    {service!r}: {{",
+            *(f"        {name!r}: {parts!r}," for name, parts in methods.items()),
+            "    },",
+        ]
+    return "\n".join([*lines, "}", ""])
 
 
 def _stub(head: str, interface: Interface) -> str:

@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+import thriftpy2
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from thriftpy2.protocol.binary import TBinaryProtocol
@@ -15,7 +16,7 @@ from iotdb_cluster.protocol.wire.binary_readers import GAVE_UP, reader_of
 from iotdb_cluster.protocol.wire.binary_walk import BinaryWalk
 from iotdb_cluster.protocol.wire.binary_writers import writer_of
 from iotdb_cluster.protocol.wire.header import Protocol
-from iotdb_cluster.protocol.wire.idl import STRUCTS, FieldType, Kind, Struct
+from iotdb_cluster.protocol.wire.idl import STRUCTS, FieldType, Kind, Struct, StructValue, thrift_directory
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget, Walk
 from tests.protocol.wire import by_hand, strategies
@@ -26,6 +27,17 @@ THRIFTPY: dict[Protocol, Any] = {Protocol.BINARY: TBinaryProtocol, Protocol.COMP
 some_structs = st.sampled_from(sorted(STRUCTS.values(), key=lambda struct: struct.name)).flatmap(
     lambda struct: strategies.of_struct(struct).map(lambda value: (struct, value))
 )
+TOP = thriftpy2.load(str(thrift_directory() / "extension.thrift"))
+THEIR_CLASSES = {made.__name__: made for idl in (TOP.rpc, TOP.cluster, TOP) for made in idl.__thrift_meta__["structs"]}
+
+
+def as_theirs(value: Any) -> Any:
+    """The same value, with the classes that thriftpy2 has made for the structs."""
+    if isinstance(value, StructValue):
+        return THEIR_CLASSES[type(value).__name__](**as_theirs(vars(value)))
+    if isinstance(value, dict):
+        return {key: as_theirs(inner) for key, inner in value.items()}
+    return [as_theirs(inner) for inner in value] if isinstance(value, list) else value
 
 
 def written(protocol: Protocol, struct: Struct, value: Any) -> bytes:
@@ -63,9 +75,9 @@ def test_thriftpy2_reads_what_is_written_here(protocol: Protocol) -> None:
     @given(some_structs)
     def read_there(drawn: tuple[Struct, Any]) -> None:
         struct, value = drawn
-        there = struct.make()
+        there = THEIR_CLASSES[struct.name]()
         THRIFTPY[protocol](TMemoryBuffer(written(protocol, struct, value))).read_struct(there)
-        assert value == there
+        assert as_theirs(value) == there
 
     read_there()
 
@@ -77,7 +89,7 @@ def test_what_thriftpy2_writes_is_written_here_byte_for_byte_and_read(protocol: 
     def read_here(drawn: tuple[Struct, Any]) -> None:
         struct, value = drawn
         buffer = TMemoryBuffer()
-        THRIFTPY[protocol](buffer).write_struct(value)
+        THRIFTPY[protocol](buffer).write_struct(as_theirs(value))
         assert buffer.getvalue() == written(protocol, struct, value)
         assert value == walked(protocol, struct, buffer.getvalue())
         if protocol is Protocol.BINARY and not has_map(FieldType(Kind.STRUCT, struct=struct)):

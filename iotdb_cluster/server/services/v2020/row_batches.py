@@ -11,7 +11,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
 from iotdb_cluster.protocol.wire.codec import Codec, EncodedResult
-from iotdb_cluster.protocol.wire.idl import Kind
+from iotdb_cluster.protocol.wire.idl import MIRRORED_FILES, Kind, load_interface
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.walk import Budget
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
@@ -78,8 +78,8 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
 
 
 def node_codec(limits: Limits) -> Codec:
-    """The codec of a node: it reads `insertRowInBatch` as `RowBatch`."""
-    codec = Codec(limits)
+    """The codec of a node, which parses the IDL files themselves. It reads `insertRowInBatch` as `RowBatch`."""
+    codec = Codec(limits, load_interface(MIRRORED_FILES[0]))
     codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
     codec.try_reader_first("insert", partial(read_row, limits.string_bytes))
     return codec
