@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import cache
 
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.patterns import WILDCARDS
@@ -18,16 +19,30 @@ WORD = rf"{LETTER}0-9\u00b7\u0300-\u036f\u203f\u2040"
 NOT_ALONE = frozenset({"AND", "FROM", "NOT", "OR", "ROOT", "SELECT", "TIME", "WHERE"})
 """In 2020, a measurement with such a name needs backticks, because the word alone means something else."""
 
-_PLAIN = re.compile(rf"[{LETTER}][{WORD}]*+|[0-9]++")
-_CURRENT_PLAIN = re.compile(rf"(?![0-9]+(?:[eE][0-9]+)?\Z)[{WORD}]++")
-_PLAIN_PATH = re.compile(rf"(?:[{LETTER}][{WORD}]*|[0-9]+|\*)(?:\.(?:[{LETTER}][{WORD}]*|[0-9]+|\*))*")
+_PLAIN = rf"[{LETTER}][{WORD}]*+|[0-9]++"
+_CURRENT_PLAIN = rf"(?![0-9]+(?:[eE][0-9]+)?\Z)[{WORD}]++"
+_PLAIN_PATH = rf"(?:[{LETTER}][{WORD}]*|[0-9]+|\*)(?:\.(?:[{LETTER}][{WORD}]*|[0-9]+|\*))*"
 
-_WORDS = re.compile(rf"[{LETTER}][{WORD}]*+(?:\.[{LETTER}][{WORD}]*+)*+")
+_WORDS = rf"[{LETTER}][{WORD}]*+(?:\.[{LETTER}][{WORD}]*+)*+"
+
+
+@cache
+def compiled(expression: str, is_ascii: bool, flags: int = 0) -> re.Pattern[str]:
+    """Compile a regular expression that has `LETTER` or `WORD` in it, for ASCII texts or for all texts.
+
+    Python needs up to 20 ms for each class with the letters of all scripts. They cannot match in an ASCII text, so
+    they are left out for it, and most commands never pay for them.
+    """
+    return re.compile(expression.replace(_SCRIPTS, "") if is_ascii else expression, flags)
+
+
+def _matches(expression: str, text: str) -> bool:
+    return compiled(expression, text.isascii()).fullmatch(text) is not None
 
 
 def is_plain(name: str) -> bool:
     """True for a name that needs no quotes in a path: a word or a whole number."""
-    return _PLAIN.fullmatch(name) is not None
+    return _matches(_PLAIN, name)
 
 
 def quoted(name: str) -> str:
@@ -37,17 +52,17 @@ def quoted(name: str) -> str:
 
 def path_text(path: str) -> str:
     """Write a stored path or pattern as SQL. Names get back quotes unless they are words or whole numbers."""
-    return path if _PLAIN_PATH.fullmatch(path) else _with_quotes(path, _PLAIN)
+    return path if _matches(_PLAIN_PATH, path) else _with_quotes(path, _PLAIN)
 
 
 def current_path_text(path: str) -> str:
     """As `path_text`, but for the current dialect. Its names may begin with digits, but numbers need backticks."""
-    return path if _WORDS.fullmatch(path) else _with_quotes(path, _CURRENT_PLAIN)
+    return path if _matches(_WORDS, path) else _with_quotes(path, _CURRENT_PLAIN)
 
 
 def are_words(paths: Sequence[str]) -> bool:
     """True if all nodes of these paths are words. Then no dialect writes one of them with quotes."""
-    return _WORDS.fullmatch(".".join(paths)) is not None
+    return _matches(_WORDS, ".".join(paths))
 
 
 def name_text(node: str) -> str:
@@ -60,21 +75,22 @@ def v2020_path_text(path: str) -> str:
     return path_text(path) if "." in path else name_text(path)
 
 
-def _with_quotes(path: str, plain: re.Pattern[str]) -> str:
+def _with_quotes(path: str, plain: str) -> str:
     names = [(node, name_of(node)) for node in nodes_of(path)]
-    return ".".join([node if node in WILDCARDS or plain.fullmatch(name) else quoted(name) for node, name in names])
+    return ".".join([node if node in WILDCARDS or _matches(plain, name) else quoted(name) for node, name in names])
 
 
 _NAME_ENDS = re.compile(r"[\s.,;()\[\]=<>!&|\"'`]")
 _LONGEST_HINT = 60
 
 
-_WITH_PARENTHESES = re.compile(rf"[{WORD}]+ *\([^()'\"`,]{{1,{_LONGEST_HINT}}}\)")
+_WITH_PARENTHESES = rf"[{WORD}]+ *\([^()'\"`,]{{1,{_LONGEST_HINT}}}\)"
 
 
 def name_around(text: str, position: int) -> str | None:
     """The name that the user probably meant, such as `press-1` or `speed (km/h)`. `position` is inside it."""
-    for call in _WITH_PARENTHESES.finditer(text, max(0, position - 2 * _LONGEST_HINT), position + _LONGEST_HINT):
+    calls = compiled(_WITH_PARENTHESES, text.isascii())
+    for call in calls.finditer(text, max(0, position - 2 * _LONGEST_HINT), position + _LONGEST_HINT):
         if call.start() < position < call.end():
             return call.group()
     first = max(0, position - _LONGEST_HINT)

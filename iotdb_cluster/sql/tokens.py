@@ -6,12 +6,12 @@ from functools import cache
 
 from iotdb_cluster.sql import v2020
 from iotdb_cluster.sql.limits import MAX_TOKENS, MAX_TOKENS_OF_ROWS, MAX_WORD_CHARACTERS
-from iotdb_cluster.sql.names import WORD, name_around, quotes_hint
+from iotdb_cluster.sql.names import WORD, compiled, name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import SHOWN_CHARACTERS, ParseError, shown
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.helpers.frozen import value
 
-_NAME = rf"{WORD}:@\#$\u2e80-\u9fff"
+_NAME = rf"{WORD}:@\#$\u2e80-\u3000"
 # A greedy group needs about 200 bytes for each repetition. So a repeated group is possessive, or has an upper bound.
 _CURRENT = rf"""
       (?P<timestamp> [0-9]++ (?P<between>[-/.]) [0-9]++ (?P=between) [0-9]++
@@ -68,7 +68,7 @@ class Token:
 
 def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:
     """The kind, start and end of each token and comment. It accepts any text; the last kind is `end`."""
-    for found in _expression(is_2020=rules.has_2020_syntax).finditer(text, start):
+    for found in _expression(text.isascii(), is_2020=rules.has_2020_syntax).finditer(text, start):
         kind = found.lastgroup or ""
         yield kind, *found.span(kind)
         if kind == "end":
@@ -97,7 +97,7 @@ def _read(text: str, rules: Rules, tokens: list[Token]) -> None:
     if is_2020:
         v2020.check_characters(text)
     limit = MAX_TOKENS
-    for count, found in enumerate(_expression(is_2020=is_2020).finditer(text)):
+    for count, found in enumerate(_expression(text.isascii(), is_2020=is_2020).finditer(text)):
         kind = found.lastgroup or ""
         start, end = found.span(kind)
         word, key = text[start:end], ""
@@ -126,10 +126,10 @@ def _read(text: str, rules: Rules, tokens: list[Token]) -> None:
 
 
 @cache
-def _expression(*, is_2020: bool) -> re.Pattern[str]:
-    """Compiled at the first use, because the classes of letters make that slow."""
+def _expression(is_ascii: bool, *, is_2020: bool) -> re.Pattern[str]:
+    """The expression for the tokens of a dialect, in ASCII texts or in all texts."""
     alternatives = f"{_COMMENT} | {v2020.TOKENS if is_2020 else _CURRENT} | {_SHARED}"
-    return re.compile(rf"\s*+ (?: {alternatives} )", re.VERBOSE | re.DOTALL | re.IGNORECASE)
+    return compiled(rf"\s*+ (?: {alternatives} )", is_ascii, re.VERBOSE | re.DOTALL | re.IGNORECASE)
 
 
 def _unexpected(text: str, word: str, start: int) -> ParseError:

@@ -7,7 +7,7 @@ import re
 from itertools import islice
 
 from iotdb_cluster.sql.limits import MAX_WORD_CHARACTERS
-from iotdb_cluster.sql.names import LETTER, WORD, is_plain, quotes_hint
+from iotdb_cluster.sql.names import LETTER, WORD, compiled, is_plain, quotes_hint
 from iotdb_cluster.sql.parse_error import ParseError, shown
 from iotdb_cluster.types.paths import MAX_LEVELS, ROOT, name_of, node_of
 from iotdb_cluster.types.patterns import WILDCARDS
@@ -50,7 +50,6 @@ TOKENS = rf"""
 EXACT_TIME = re.compile(r"\d{4}([-/])\d\d\1\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.(?:\d{3}){1,3})?)?(?:[+-]\d\d:\d\d|Z)?)?")
 """The only spelling of a time that plain clients may use."""
 
-_NODES = re.compile(_NODE, re.VERBOSE | re.DOTALL)
 _NOT_JUST_DOTS = re.compile(r"[\s`\"']")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
@@ -62,9 +61,13 @@ def check_characters(text: str) -> None:
         raise ParseError(f"{shown(found.group())} is half a character (a surrogate): send valid UTF-8", *found.span())
 
 
+def _nodes_for(path: str) -> re.Pattern[str]:
+    return compiled(_NODE, path.isascii(), re.VERBOSE | re.DOTALL)
+
+
 def stored_path(text: str, start: int) -> str:
     """The stored form of the path token that begins at `start`."""
-    nodes = _NODES.findall(text) if _NOT_JUST_DOTS.search(text) else text.split(".")
+    nodes = _nodes_for(text).findall(text) if _NOT_JUST_DOTS.search(text) else text.split(".")
     if len(nodes) > MAX_LEVELS:
         raise ParseError(f"the path has more than {MAX_LEVELS} levels", start, start + len(text))
     check_root(nodes[0], start)
@@ -73,7 +76,7 @@ def stored_path(text: str, start: int) -> str:
             continue
         is_quoted = node[0] in "\"'`"
         if not is_quoted or len(node) == len("``"):
-            place = start + next(islice(_NODES.finditer(text), index, None)).start()
+            place = start + next(islice(_nodes_for(text).finditer(text), index, None)).start()
             problem = "an empty name" if is_quoted else f"unexpected {shown(node)}; {quotes_hint(node)}"
             raise ParseError(problem, place, place + len(node))
         nodes[index] = node_of(name_of(node) if node[0] == "`" else node[1:-1])
