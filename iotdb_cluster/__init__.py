@@ -70,5 +70,6 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     if name in __all__:
-        return getattr(import_module("iotdb_cluster.client.dbapi"), name)
+        module = "session" if name == "Session" else "dbapi"
+        return getattr(import_module(f"iotdb_cluster.client.{module}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

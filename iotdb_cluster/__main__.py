@@ -26,7 +26,7 @@ import structlog
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, PID_FILE, check_address, load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
@@ -34,6 +34,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.system.option_defaults import CONFIGURED
 
 POLL_S = 0.5
 REMOVAL_TIMEOUT_S = 3_600.0

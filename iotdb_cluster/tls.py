@@ -17,9 +17,6 @@ log = logging.getLogger(__name__)
 HANDSHAKE, ALERT = b"\x16", b"\x15"
 """Each side of TLS begins with one of these bytes. Thrift and HTTP never do."""
 
-VALID_DAYS = 1_825
-"""Of the certificates that the cluster's own authority issues."""
-
 File = str | os.PathLike[str]
 
 NOT_YET_VALID, EXPIRED = 9, 10

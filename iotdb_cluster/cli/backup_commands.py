@@ -5,53 +5,37 @@ from contextlib import ExitStack, closing, contextmanager, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from time import time_ns
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 from uuid import uuid4
 
 import typer
 
-from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
-from iotdb_cluster.apps.backup.backups import back_up, check_sizes, damage_in, without_unreadable
-from iotdb_cluster.apps.backup.checking import CheckPlan
-from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
-from iotdb_cluster.apps.backup.last_copies import last_copies
-from iotdb_cluster.apps.backup.merges import MergeOptions
-from iotdb_cluster.apps.backup.parts import losses_in
-from iotdb_cluster.apps.backup.places import open_place, scratch_disk
-from iotdb_cluster.apps.backup.pruning import Hold, held, prune
-from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
-from iotdb_cluster.apps.backup.publishing import Publisher
-from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
-from iotdb_cluster.apps.backup.restores import Restorer
-from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, Source, state_of
-from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.cli.file_commands import time_named
-from iotdb_cluster.cli.merge_command import MergeCommand
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say, zone_named
-from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.rescue_report import report_rescue
-from iotdb_cluster.cli.target import client_nodes, logged_in
-from iotdb_cluster.client.connections.cluster_secrets import tls_for
-from iotdb_cluster.client.connections.logins import Account
-from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
-from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.system.option_defaults import DECODED_MAX_MB, DECODED_USUAL_MB
 from iotdb_cluster.types.dates.time_zones import zone_of
-from iotdb_cluster.types.devices import STRONG_READS
-from iotdb_cluster.types.helpers.sizes import MIB, size_text
+from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
-from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
-from iotdb_cluster.types.spans import Span
+
+if TYPE_CHECKING:
+    from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
+    from iotdb_cluster.apps.backup.pruning import Hold
+    from iotdb_cluster.apps.backup.publishing import Publisher
+    from iotdb_cluster.apps.backup.restores import Restorer
+    from iotdb_cluster.apps.backup.sources import ClusterCalls
+    from iotdb_cluster.cli.merge_command import MergeCommand
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+    from iotdb_cluster.types.spans import Span
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[
     list[str] | None, typer.Option("--database", metavar="PATH", show_default="all", help="A database; repeatable.")
 ]
 DecodedMaxOption = Annotated[
-    int, typer.Option(metavar="MB", min=USUAL_BYTES // MIB, help="Decode no files whose rows need more memory at once.")
+    int, typer.Option(metavar="MB", min=DECODED_USUAL_MB, help="Decode no files whose rows need more memory at once.")
 ]
 
 FAILED_AFTER_BACKUP = 3
@@ -79,6 +63,15 @@ def backup(
 
     Each run adds a generation with every write that was acknowledged before it began, and copies only new files.
     """
+    from iotdb_cluster.apps.backup.archive import GENERATIONS, open_archive
+    from iotdb_cluster.apps.backup.backups import back_up
+    from iotdb_cluster.apps.backup.checking import CheckPlan
+    from iotdb_cluster.apps.backup.places import scratch_disk
+    from iotdb_cluster.apps.backup.sources import RunningCluster, Source
+    from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+    from iotdb_cluster.cli.rescue_report import report_rescue
+
     if (list_ or verify) and (keep or from_dir):
         raise CommandRefused("--list and --verify change nothing, so they go without --keep and --from-dir")
     if (list_ or verify) and check_every > 1:
@@ -116,7 +109,13 @@ def backup(
             raise typer.Exit(FAILED_AFTER_BACKUP)
 
 
-def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: BackupGeneration, keep: int | None) -> None:
+def _record_and_prune(
+    calls: "ClusterCalls | None", archive: "Archive", made: "BackupGeneration", keep: int | None
+) -> None:
+    from iotdb_cluster.apps.backup.pruning import prune
+    from iotdb_cluster.apps.backup.sources import state_of
+    from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
+
     try:
         if calls is not None:
             calls.call("backupStep", encode_step(BackupMade(0)), None)
@@ -129,7 +128,9 @@ def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: Backup
         raise typer.Exit(FAILED_AFTER_BACKUP) from error
 
 
-def described(generation: BackupGeneration) -> str:
+def described(generation: "BackupGeneration") -> str:
+    from iotdb_cluster.apps.backup.archive import number_of, time_of
+
     size = size_text(sum(file.size for file in generation.files))
     missing = f", without {', '.join(generation.missing)}" if generation.missing else ""
     began = f"{time_of(generation.name).astimezone():%Y-%m-%d %H:%M:%S %z}"
@@ -137,6 +138,8 @@ def described(generation: BackupGeneration) -> str:
 
 
 def _inspect(dest: str, decoded_max_mb: int, *, lists: bool, verifies: bool) -> None:
+    from iotdb_cluster.apps.backup.archive import open_archive
+
     with open_archive(dest, to_write=False, decoded_max_mb=decoded_max_mb) as archive:
         archive.chosen(None)
         is_readable = _list(archive) if lists else True
@@ -145,7 +148,7 @@ def _inspect(dest: str, decoded_max_mb: int, *, lists: bool, verifies: bool) -> 
         raise typer.Exit(1)
 
 
-def _list(archive: Archive) -> bool:
+def _list(archive: "Archive") -> bool:
     is_whole = True
     for name in archive.names():
         try:
@@ -156,7 +159,11 @@ def _list(archive: Archive) -> bool:
     return is_whole
 
 
-def _verify(archive: Archive) -> bool:
+def _verify(archive: "Archive") -> bool:
+    from iotdb_cluster.apps.backup.archive import number_of
+    from iotdb_cluster.apps.backup.backups import damage_in
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     harmed: set[str] = set()
     with ProgressBar() as bar:
         for damage, names in damage_in(archive, bar):
@@ -168,7 +175,9 @@ def _verify(archive: Archive) -> bool:
     return all(verdict == "whole" for verdict in verdicts.values())
 
 
-def _verdict_on_size(archive: Archive, name: str) -> str:
+def _verdict_on_size(archive: "Archive", name: str) -> str:
+    from iotdb_cluster.apps.backup.backups import check_sizes
+
     try:
         check_sizes(archive, archive.load(name))
     except CommandRefused as refusal:
@@ -210,6 +219,18 @@ def restore(
 
     With --merge, it writes only series and points, into databases that may be in use. That undoes a wrong DELETE.
     """
+    from iotdb_cluster.apps.backup.archive import open_archive
+    from iotdb_cluster.apps.backup.backups import without_unreadable
+    from iotdb_cluster.apps.backup.merges import MergeOptions
+    from iotdb_cluster.apps.backup.pruning import held
+    from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
+    from iotdb_cluster.apps.backup.restores import Restorer
+    from iotdb_cluster.apps.backup.sources import state_of
+    from iotdb_cluster.cli.merge_command import MergeCommand
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+    from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+    from iotdb_cluster.types.patterns import Pattern
+
     if with_ttl and without_ttl:
         raise CommandRefused("choose one of --with-ttl and --without-ttl")
     if merge and (with_ttl or without_ttl):
@@ -261,15 +282,17 @@ def _report_damage(damaged: Sequence[Corruption]) -> None:
         )
 
 
-def _targets(generation: BackupGeneration, databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
+def _targets(generation: "BackupGeneration", databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
     """The path in the cluster for each chosen database of the backup."""
+    from iotdb_cluster.apps.backup.archive import number_of
+
     paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
     if new_name is not None and len(paths) != 1:
         raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
     return {path: stored_path(new_name or path) for path in paths}
 
 
-def _merge(command: MergeCommand, hold: Hold, bar: ProgressBar, *, is_dry_run: bool) -> None:
+def _merge(command: "MergeCommand", hold: "Hold", bar: "ProgressBar", *, is_dry_run: bool) -> None:
     with nullcontext() if is_dry_run else hold.until_finished():
         is_complete = command.run(bar)
     if not is_complete:
@@ -280,7 +303,7 @@ def _merge(command: MergeCommand, hold: Hold, bar: ProgressBar, *, is_dry_run: b
 
 
 def _restore(
-    restorer: Restorer, paths: Sequence[str], bar: ProgressBar, *, with_ttl: bool, is_whole_backup: bool
+    restorer: "Restorer", paths: Sequence[str], bar: "ProgressBar", *, with_ttl: bool, is_whole_backup: bool
 ) -> None:
     for path in paths:
         points = restorer.restore(path, with_ttl=with_ttl)
@@ -291,22 +314,28 @@ def _restore(
         restorer.restore_rules(with_ttl=with_ttl)
 
 
-def _mention_last_copies(archive: Archive, chosen: BackupGeneration, paths: Sequence[str], bar: ProgressBar) -> None:
+def _mention_last_copies(
+    archive: "Archive", chosen: "BackupGeneration", paths: Sequence[str], bar: "ProgressBar"
+) -> None:
     """A nightly backup may have run between the loss of a file and the merge that should bring its rows back."""
+    from iotdb_cluster.apps.backup.archive import number_of
+    from iotdb_cluster.apps.backup.last_copies import last_copies
+    from iotdb_cluster.apps.backup.parts import losses_in
+
     if any(losses_in(chosen.databases[path]) for path in paths):
         for copy in last_copies(archive.readable(lambda damage: bar.say(str(damage)))):
             if copy.database in paths and number_of(copy.name) < number_of(chosen.name):
                 bar.say(copy.advice(archive.place.name))
 
 
-def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> Span:
+def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> "Span":
     first, last = (time_named(text, zone_of(zone_named(time_zone)), precision) for text in (start, end))
     if first is not None and last is not None and first > last:
         raise CommandRefused(f"--start {start} is later than --end {end}")
     return LEAST_TIME if first is None else first, GREATEST_TIME if last is None else last
 
 
-def _check_expiry(restorer: Restorer, paths: Sequence[str], *, with_ttl: bool) -> None:
+def _check_expiry(restorer: "Restorer", paths: Sequence[str], *, with_ttl: bool) -> None:
     now_ms = time_ns() // 1_000_000
     expiring = [path for path in paths if restorer.would_expire(path, now_ms, with_ttl=with_ttl)]
     if expiring and with_ttl:
@@ -342,6 +371,12 @@ def publish(
 
     It is DEST/DATABASE/date=YYYY-MM-DD/data.parquet. Later runs replace only the days that have changed.
     """
+    from iotdb_cluster.apps.backup.places import open_place, scratch_disk
+    from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
+    from iotdb_cluster.apps.backup.publishing import Publisher
+    from iotdb_cluster.apps.backup.sources import RunningCluster
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     with (
         administrator_calls(node, user, password) as calls,
         open_place(dest, "a published copy", (RECORDS,), to_write=True) as place,
@@ -365,7 +400,7 @@ def publish(
             say(f"{path}: {counted(days, 'day')}, {changed:,} changed")
 
 
-def _remove_dropped(publisher: Publisher) -> None:
+def _remove_dropped(publisher: "Publisher") -> None:
     for path in publisher.dropped():
         if publisher.copy.keeps_expired:
             say(f"{path}: kept, although the database was dropped, because this copy keeps expired points")
@@ -383,7 +418,14 @@ def _chosen(named: Sequence[str] | None, known: Sequence[str], where: str) -> li
 
 
 @contextmanager
-def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> Iterator[ClusterCalls]:
+def administrator_calls(node: Sequence[str] | None, user: str, password: str) -> "Iterator[ClusterCalls]":
+    from iotdb_cluster.apps.backup.sources import ClusterCalls
+    from iotdb_cluster.cli.target import client_nodes, logged_in
+    from iotdb_cluster.client.connections.cluster_secrets import tls_for
+    from iotdb_cluster.client.connections.logins import Account
+    from iotdb_cluster.protocol.wire.codec import ApplicationError
+    from iotdb_cluster.types.devices import STRONG_READS
+
     logged_in(node, user, password, needs_quorum=True).close()
     try:
         nodes = client_nodes(node)

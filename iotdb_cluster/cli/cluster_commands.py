@@ -6,20 +6,9 @@ import sys
 from typing import Annotated
 
 import typer
-from rich.console import Console
 
-from iotdb_cluster.cli.local.wanted_states import already_removed
 from iotdb_cluster.cli.options import IfNeededOption, MetaOption, TimeoutOption, say
-from iotdb_cluster.cli.status_overview import show_overview
-from iotdb_cluster.cli.status_tables import show_details, show_status
-from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
-from iotdb_cluster.client.admin.calls import MetaClient
-from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
-from iotdb_cluster.client.admin.status import ask_cluster, examine_cluster
 from iotdb_cluster.errors import CommandRefused, RemoteError
-from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.types.identity import NodeId
 
 RESET_TIMEOUT_MS = 30_000
 PASSWORD_BYTES = 12
@@ -42,6 +31,14 @@ def status(
     Example, after the restart of a node:
       until iotdb-cluster status --check; do sleep 1; done
     """
+    from rich.console import Console
+
+    from iotdb_cluster.cli.status_overview import show_overview
+    from iotdb_cluster.cli.status_tables import show_details, show_status
+    from iotdb_cluster.cli.target import meta_node
+    from iotdb_cluster.client.admin.health.problem import Severity
+    from iotdb_cluster.client.admin.status import examine_cluster
+
     asked = meta_node(meta)
     cluster = examine_cluster(asked)
     console = Console()
@@ -87,6 +84,12 @@ def remove(
     Example:
       iotdb-cluster remove 10.0.0.4:9003
     """
+    from iotdb_cluster.cli.local.wanted_states import already_removed
+    from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
+    from iotdb_cluster.client.admin.node_changes import Removal
+    from iotdb_cluster.client.admin.status import ask_cluster
+    from iotdb_cluster.types.identity import NodeId
+
     target = None if identifier is None else NodeId(identifier)
     asked = meta_node(meta)
     if if_needed and (done := already_removed(asked, address_of(node), target)):
@@ -107,6 +110,10 @@ def replicas(
 
     Clients can go on writing. The command returns when every data group has the new number.
     """
+    from iotdb_cluster.cli.target import meta_node, warn_without_quorum
+    from iotdb_cluster.client.admin.node_changes import ReplicaChange
+    from iotdb_cluster.client.admin.status import ask_cluster
+
     asked = meta_node(meta)
     cluster = ask_cluster(asked)
     if cluster.replica_num is None:
@@ -123,6 +130,10 @@ def reset_password(meta: MetaOption = None) -> None:
 
     The command prints the new password. It needs the cluster secret instead of a login, so run it on a node's machine.
     """
+    from iotdb_cluster.cli.target import meta_node, warn_without_quorum
+    from iotdb_cluster.client.admin.calls import MetaClient
+    from iotdb_cluster.protocol.wire.codec import ApplicationError
+
     asked, password = meta_node(meta), secrets.token_hex(PASSWORD_BYTES)
     with MetaClient(asked, timeout_ms=RESET_TIMEOUT_MS) as client:
         warn_without_quorum(asked)

@@ -10,9 +10,6 @@ from typing import Annotated
 
 import typer
 
-from iotdb_cluster.apps.import_export.exporter.exporter import PARTS_SUFFIX, export_query, select_of
-from iotdb_cluster.apps.import_export.guard import guarded
-from iotdb_cluster.apps.import_export.importer.cells.times import parse_time
 from iotdb_cluster.apps.import_export.importer.layout import FORMS, PLAIN
 from iotdb_cluster.cli.options import (
     DialectOption,
@@ -23,10 +20,6 @@ from iotdb_cluster.cli.options import (
     complain,
     zone_named,
 )
-from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.target import logged_in
-from iotdb_cluster.cli.text import cell_texts
-from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.messages.wording import counted
@@ -61,6 +54,10 @@ def export(
     An existing file is replaced. If the export has no values, that file is kept under a new name. Pass --no-replace if
     you delete the points afterwards, or let them expire.
     """
+    from iotdb_cluster.apps.import_export.exporter.exporter import PARTS_SUFFIX, export_query
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+    from iotdb_cluster.cli.target import logged_in
+
     if form not in FORMS:
         raise CommandRefused(f"--form {form}: one of {', '.join(FORMS)} is needed")
     zone = zone_named(time_zone)
@@ -113,6 +110,12 @@ def read(
     password: PasswordOption = "root",
 ) -> None:
     """Print a series as CSV, which `import` takes again."""
+    from iotdb_cluster.apps.import_export.exporter.exporter import select_of
+    from iotdb_cluster.apps.import_export.guard import guarded
+    from iotdb_cluster.cli.target import logged_in
+    from iotdb_cluster.cli.text import cell_texts
+    from iotdb_cluster.client.tables.arrow import with_blob_texts
+
     zone = zone_named(time_zone)
     with logged_in(node, user, password, time_zone=zone) as session:
         first, last = (time_named(text, zone_of(zone), session.precision) for text in (start, end))
@@ -144,6 +147,8 @@ def resumable(name: str, state: Path) -> Iterator[None]:
 
 def time_named(text: str, zone: tzinfo, precision: Precision) -> int | None:
     """The time, or None for an empty text; raises `CommandRefused`."""
+    from iotdb_cluster.apps.import_export.importer.cells.times import parse_time
+
     if not text:
         return None
     try:

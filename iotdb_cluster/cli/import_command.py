@@ -8,26 +8,23 @@ from contextlib import ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from iotdb_cluster.apps.import_export.importer.importer import open_import
 from iotdb_cluster.apps.import_export.importer.layout import IMPORT_FORMS, ImportOptions, parse_types
-from iotdb_cluster.apps.import_export.importer.loader import ImportResult, StateFile, load, state_path
-from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
-from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
-from iotdb_cluster.apps.import_export.importer.verification import Verdict, verify
 from iotdb_cluster.cli.file_commands import resumable
-from iotdb_cluster.cli.import_report import describe, describe_verdict, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
-from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.encoding.local_time import machine_zone
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError, Unreachable
+from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.types.helpers.sizes import GIB
 from iotdb_cluster.types.messages.wording import counted
+
+if TYPE_CHECKING:
+    from iotdb_cluster.apps.import_export.importer.loader import ImportResult
+    from iotdb_cluster.apps.import_export.importer.verification import Verdict
+    from iotdb_cluster.client.session import Session
 
 Texts = list[str] | None
 
@@ -43,8 +40,10 @@ class _Login:
     password: str = field(repr=False)
     zone: str
 
-    def session(self, opened: ExitStack, *, is_needed: bool) -> Session | None:
+    def session(self, opened: ExitStack, *, is_needed: bool) -> "Session | None":
         """Log in. If no node responds, return None unless the session `is_needed`."""
+        from iotdb_cluster.cli.target import logged_in
+
         try:
             # A part may be sent twice. So an import survives the death of a leader that it has just called.
             session = logged_in(
@@ -57,8 +56,11 @@ class _Login:
             complain("no node answers, so this assumes that no series exists and that times are milliseconds")
             return None
 
-    def unit_session(self, opened: ExitStack) -> Session:
+    def unit_session(self, opened: ExitStack) -> "Session":
         """Make the session for units, which logs in only if a file states one."""
+        from iotdb_cluster.cli.target import client_nodes
+        from iotdb_cluster.client.session import Session
+
         session = Session(client_nodes(self.node), self.user, self.password, dialect="current", time_zone=self.zone)
         return opened.enter_context(closing(session))
 
@@ -161,6 +163,14 @@ def _import(
     resume: bool,
     compares: bool,
 ) -> None:
+    from iotdb_cluster.apps.import_export.importer.importer import open_import
+    from iotdb_cluster.apps.import_export.importer.loader import StateFile, load, state_path
+    from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT
+    from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
+    from iotdb_cluster.apps.import_export.importer.verification import verify
+    from iotdb_cluster.cli.import_report import describe, show_progress
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     if compares and (dry_run or resume):
         raise CommandRefused("--verify only compares, so it takes neither --dry-run nor --resume")
     if bad_rows is not None:
@@ -230,7 +240,9 @@ def _exit_if_not_compared() -> Iterator[None]:
         raise typer.Exit(NOT_COMPARED_STATUS) from error
 
 
-def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
+def _report_verdict(verdict: "Verdict", bad_rows: Path | None) -> None:
+    from iotdb_cluster.cli.import_report import describe_verdict
+
     print("\n".join(describe_verdict(verdict)))
     if verdict.bad.count:
         unchanged = f". --verify leaves {bad_rows} as it is" if bad_rows else ""
@@ -244,7 +256,7 @@ def _report_verdict(verdict: Verdict, bad_rows: Path | None) -> None:
         raise typer.Exit(1)
 
 
-def _report(done: ImportResult, bad_rows: Path | None) -> None:
+def _report(done: "ImportResult", bad_rows: Path | None) -> None:
     print(counted(done.points, "point"))
     if done.unit_note:
         complain(f"note: {done.unit_note}")

@@ -9,39 +9,12 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from iotdb_cluster.cli.local.background_node import BackgroundNode
-from iotdb_cluster.cli.local.cluster_id import record_cluster_id
-from iotdb_cluster.cli.local.foreground import run_local
-from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
-from iotdb_cluster.cli.local.new_configuration import write_configurations
-from iotdb_cluster.cli.local.running_clusters import check_ports
-from iotdb_cluster.cli.local.single_node import (
-    conf_to_start,
-    configured_among,
-    has_started,
-    note_on_new_database,
-    started_single_node,
-)
-from iotdb_cluster.cli.local.stop_node import stop_node
-from iotdb_cluster.cli.local.wanted_states import (
-    UNCHANGED,
-    already_initialised,
-    already_installed,
-    already_started,
-    already_stopped,
-)
 from iotdb_cluster.cli.options import ConfOption, IfNeededOption, TimeoutOption, say
-from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
-from iotdb_cluster.client.admin.node_changes import readmit
-from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
-from iotdb_cluster.settings import host_fault, new_secret
 from iotdb_cluster.system.launcher import command_for
-from iotdb_cluster.tls import VALID_DAYS
+from iotdb_cluster.system.option_defaults import CONFIGURED, VALID_DAYS
 from iotdb_cluster.types.dates.time_zones import normalised
-from iotdb_cluster.types.identity import NodeId
 
 AnyConfOption = Annotated[
     Path | None,
@@ -108,6 +81,11 @@ def init(
       iotdb-cluster init 10.0.0.1@north 10.0.0.2@south 10.0.0.3@gate
       iotdb-cluster init 10.0.0.4 --join --authority authority
     """
+    from iotdb_cluster.cli.local.installation import Installation
+    from iotdb_cluster.cli.local.new_configuration import write_configurations
+    from iotdb_cluster.cli.local.single_node import started_single_node
+    from iotdb_cluster.cli.local.wanted_states import already_initialised
+
     authority = authority or (directory / "authority" if tls else None)
     if join and password is not None:
         raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
@@ -175,6 +153,9 @@ def install(
     Example:
       iotdb-cluster install 10.0.0.2
     """
+    from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
+    from iotdb_cluster.cli.local.wanted_states import UNCHANGED, already_installed
+
     if if_needed and directory is not None:
         _exit_if_done(already_installed(Installation(), directory))
     elif if_needed and Installation().has_units and Installation().conf.exists():
@@ -202,11 +183,16 @@ def set_cluster_id(
     If the node later starts with an empty directory, as when its disk is not mounted, it then begins no new cluster.
     Run this on each machine once the cluster has started. It needs no restart, and never replaces another id.
     """
+    from iotdb_cluster.cli.local.cluster_id import record_cluster_id
+
     say(record_cluster_id(conf or _conf_of_this_machine()))
 
 
 def _conf_of_this_machine() -> Path:
     """Find the configuration of the service, or else that of a node which is started by hand."""
+    from iotdb_cluster.cli.local.single_node import configured_among
+    from iotdb_cluster.cli.target import CONF_DIRECTORIES
+
     found = configured_among(*CONF_DIRECTORIES)
     if not found:
         raise CommandRefused("this machine has no node: run this in the directory that holds conf/, or pass -c")
@@ -215,6 +201,9 @@ def _conf_of_this_machine() -> Path:
 
 def _existing_conf() -> Path:
     """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
+    from iotdb_cluster.cli.local.single_node import configured_among, has_started
+    from iotdb_cluster.cli.target import CONF_DIRECTORIES
+
     found = configured_among(*reversed(CONF_DIRECTORIES))
     if not found:
         raise CommandRefused("--join needs an existing node: run it in the directory that holds conf/, or pass -c")
@@ -243,6 +232,8 @@ def cert(
     Example:
       iotdb-cluster cert 10.0.0.1,db1.example.com 10.0.0.2 10.0.0.3 --client grafana
     """
+    from iotdb_cluster.settings import host_fault
+
     names = [[host.strip(" []") for host in node.split(",")] for node in nodes or ()]
     for host in (host for hosts in names for host in hosts):
         if fault := host_fault(host):
@@ -250,7 +241,7 @@ def cert(
     for name in client or ():
         if not re.fullmatch(r"(?a)[\w.@-]+", name):
             raise CommandRefused(f"{name!r}: must be letters, digits and ._@-")
-    from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
+    from iotdb_cluster.cli.local.authority import Authority
 
     authority = Authority(directory)
     say(authority.advice)
@@ -282,6 +273,11 @@ def start(
       iotdb-cluster start --single -d
       iotdb-cluster start -c /etc/iotdb-cluster
     """
+    from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.cli.local.running_clusters import check_ports
+    from iotdb_cluster.cli.local.single_node import conf_to_start, note_on_new_database
+    from iotdb_cluster.cli.local.wanted_states import already_started
+
     _check_one_of(conf, single)
     if if_needed and not background:
         raise CommandRefused("--if-needed needs -d: in the foreground, this command is the node")
@@ -300,6 +296,10 @@ def start(
 
 def stop(conf: AnyConfOption = None, single: SingleOption = False, if_needed: IfNeededOption = False) -> None:
     """Stop a node on this machine, and wait until it exits."""
+    from iotdb_cluster.cli.local.single_node import configured_among
+    from iotdb_cluster.cli.local.stop_node import stop_node
+    from iotdb_cluster.cli.local.wanted_states import already_stopped
+
     _check_one_of(conf, single)
     usual = [] if single else [CONFIGURED]
     confs = [conf] if conf else configured_among(*usual)
@@ -320,7 +320,7 @@ def restart(
     Returns 0 when the node is back and the cluster has no fault. Commands on several machines take turns. The node of
     /etc/iotdb-cluster is restarted by systemd, and any other one runs in the background afterwards.
     """
-    from iotdb_cluster.cli.local.safe_restart import restart_node  # The checks of a cluster are slow to import.
+    from iotdb_cluster.cli.local.safe_restart import restart_node
 
     restart_node(conf or _conf_of_this_machine(), timeout_s, say)
 
@@ -333,6 +333,8 @@ def add(
     Its seed_nodes must name running nodes. With -d, the command shows the progress and returns when the node has
     joined.
     """
+    from iotdb_cluster.cli.local.background_node import BackgroundNode
+
     if not background:
         _replace_process("iotdb_cluster", "-a", "-c", str(conf))
     BackgroundNode(conf, say).add(timeout_s)
@@ -351,6 +353,9 @@ def replace(
     On a machine that has lost its data directory, the configuration needs no change. If the machine has bootstrapped a
     second cluster meanwhile, that data is kept in the subdirectory left-IDENTIFIER.
     """
+    from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.types.identity import NodeId
+
     raise typer.Exit(BackgroundNode(conf, say).replace(NodeId(old), timeout_s))
 
 
@@ -376,6 +381,13 @@ def rejoin(
       iotdb-cluster rejoin
       iotdb-cluster rejoin 10.0.0.4:9003
     """
+    from iotdb_cluster.cli.local.background_node import BackgroundNode
+    from iotdb_cluster.cli.local.single_node import configured_among
+    from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
+    from iotdb_cluster.client.admin.node_changes import readmit
+    from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
+    from iotdb_cluster.server.node.configuration.config import load
+
     if node is not None:
         address = address_of(node)
         # Without a node on this machine, the environment has the secret and the certificates.
@@ -402,7 +414,6 @@ def check(
     Without --set-aside or --give-up, nothing is changed. The exit status is 1 if there is damage, and 2 if this
     release cannot open the directory.
     """
-    # The import takes a tenth of a second, which other commands need not wait for.
     from iotdb_cluster.cli.check import advice_for, check_node, set_damaged_aside
 
     try:
@@ -445,6 +456,8 @@ def local(
     Example:
       iotdb-cluster local --nodes 3 --dir my-cluster --client-port 55560
     """
+    from iotdb_cluster.cli.local.foreground import run_local
+
     run_local(nodes, directory, client_port, with_tls=tls)
 
 
@@ -476,6 +489,8 @@ def examples(
 
 def secret() -> None:
     """Print a new value for cluster_secret."""
+    from iotdb_cluster.settings import new_secret
+
     say(new_secret())
 
 

@@ -6,49 +6,28 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
-import structlog
 import typer
 
-from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.apps.pipe.pace import Pace, Timer
-from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
-from iotdb_cluster.apps.pipe.sender import PipeSender
-from iotdb_cluster.apps.pipe.verification import Mismatch, Verdict, Verification
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, or_from_file, say
-from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.target import client_nodes
-from iotdb_cluster.client.connections.failover import Address, parse_addresses
-from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
-from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
-from iotdb_cluster.server.node.host.logging import set_up_logging
-from iotdb_cluster.settings import Settings, is_loopback
-from iotdb_cluster.sql.names import quoted
-from iotdb_cluster.sql.times import duration_of
-from iotdb_cluster.tls import Certificates
 from iotdb_cluster.types.helpers.sizes import KIB
-from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.paths import check_database, stored_path
-from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, PipeRefused, check_pipe_name
 
-log = structlog.get_logger()
+if TYPE_CHECKING:
+    from iotdb_cluster.apps.pipe.client import PipeClient
+    from iotdb_cluster.apps.pipe.saved_values import SavedValues
+    from iotdb_cluster.apps.pipe.sender import PipeSender
+    from iotdb_cluster.apps.pipe.verification import Mismatch, Verdict
+    from iotdb_cluster.client.connections.failover import Address
+    from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 
 REFUSED_STATUS = 2
 """The exit status if another start would not help. A service manager should not restart the sender then."""
 _DIFFERENCES_SHOWN = 200
 _OVERWRITE = "If the edge is right, --overwrite DIRECTORY saves what the centre has there, and then replaces it"
-_REMEDIES = {
-    Mismatch.MISSING: "--repair sends what is missing at the centre",
-    Mismatch.CONFLICT: _OVERWRITE,
-    Mismatch.OTHER_TYPE: "For a series with two types, follow 'A series is left out' in docs/pipes.md",
-    Mismatch.SURPLUS: (
-        "What only the centre has may be the only copy, so it stays, unless the sender still has a DELETE to send. "
-        "--verify without --deletes ignores it"
-    ),
-}
 
 
 class _Stopped(BaseException):
@@ -109,6 +88,15 @@ def pipe(
     \b
     iotdb-cluster pipe ulm --database root.plant --to centre.example:6667 --as root.ulm
     """
+    import structlog
+
+    from iotdb_cluster.apps.pipe.client import PipeClient
+    from iotdb_cluster.apps.pipe.pace import Pace, Timer
+    from iotdb_cluster.apps.pipe.sender import PipeSender
+    from iotdb_cluster.cli.target import client_nodes
+    from iotdb_cluster.server.node.host.logging import set_up_logging
+    from iotdb_cluster.settings import Settings, is_loopback
+
     repairs = repair or overwrite is not None
     with _exit_if_refused():
         if verify and (once or adopt):
@@ -124,6 +112,7 @@ def pipe(
         centre.ca_flag = "--to-ca-file"
     set_up_logging(Settings(log_file=""))
     if not tls["tls"] and not all(is_loopback(host) for host, _ in nodes):
+        log = structlog.get_logger()
         log.warning("pipe_without_tls", remedy="anybody on the link can read the password and the points: --to-ca-file")
     with closing(edge), closing(centre), _saving_in(overwrite, centre) as saved:
         if verify:
@@ -134,8 +123,12 @@ def pipe(
 
 
 def _pipe_options(
-    name: str, database: str, nodes: list[Address], target: str, every: str, *, deletes: bool
-) -> PipeOptions:
+    name: str, database: str, nodes: "list[Address]", target: str, every: str, *, deletes: bool
+) -> "PipeOptions":
+    from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+    from iotdb_cluster.types.identity import address_text
+    from iotdb_cluster.types.pipes import check_pipe_name
+
     check_pipe_name(name)
     source_path = stored_path(database)
     target_path = stored_path(target)
@@ -147,6 +140,8 @@ def _pipe_options(
 
 def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None, *, is_wanted: bool) -> dict[str, Any]:
     """The arguments for the centre's session. The flags and variables for TLS without "to" are those of the edge."""
+    from iotdb_cluster.tls import Certificates
+
     has_tls = is_wanted or any((ca_file, cert_file, key_file))
     if has_tls:
         Certificates(ca_file, cert_file, key_file).contexts()  # A file that cannot be loaded is no reason to wait.
@@ -154,8 +149,10 @@ def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None
 
 
 @contextmanager
-def _saving_in(directory: Path | None, centre: PipeClient) -> Iterator[SavedValues | None]:
+def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedValues | None]":
     """The user learns what was saved, however the sender ends."""
+    from iotdb_cluster.apps.pipe.saved_values import SavedValues
+
     if directory is None:
         yield None
         return
@@ -178,7 +175,10 @@ def _exit_if_refused() -> Iterator[None]:
         sys.exit(REFUSED_STATUS)
 
 
-def _send(centre: PipeClient, sender: PipeSender) -> None:
+def _send(centre: "PipeClient", sender: "PipeSender") -> None:
+    from iotdb_cluster.sql.names import quoted
+    from iotdb_cluster.types.pipes import PipeRefused
+
     def stop(*_: object) -> None:
         _on_signals(signal.SIG_DFL)  # A second one ends the process at once.
         raise _Stopped
@@ -202,7 +202,7 @@ def _send(centre: PipeClient, sender: PipeSender) -> None:
     _tell_outcome(centre, sender)
 
 
-def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
+def _tell_outcome(centre: "PipeClient", sender: "PipeSender") -> None:
     """Raises `CommandRefused` if the sides may still differ."""
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / KIB
@@ -214,7 +214,9 @@ def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
         raise CommandRefused(". ".join(shortfalls))
 
 
-def _shortfalls(sender: PipeSender) -> Iterator[str]:
+def _shortfalls(sender: "PipeSender") -> Iterator[str]:
+    from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+
     if sender.pipe.left_out:
         yield f"not all series were sent: {sender.pipe.left_out}"
     if losses := sender.losses:
@@ -226,7 +228,9 @@ def _shortfalls(sender: PipeSender) -> Iterator[str]:
         yield f"The centre has kept values or labels of its own. {_OVERWRITE}"
 
 
-def _tell_saved(saved: SavedValues) -> None:
+def _tell_saved(saved: "SavedValues") -> None:
+    from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE
+
     if saved.point_count:
         values = plural(saved.point_count, "value")
         say(f"saved {saved.point_count:,} {values} of the centre in {saved.directory}, which import reads")
@@ -239,7 +243,10 @@ def _on_signals(handler: Callable[..., None] | signal.Handlers) -> None:
         signal.signal(number, handler)
 
 
-def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
+def _verify(edge: "PipeClient", centre: "PipeClient", options: "PipeOptions") -> None:
+    from iotdb_cluster.apps.pipe.verification import Verification
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     with _exit_if_refused(), ProgressBar() as bar:
         bar.begin("comparing", None)
         verdict = Verification(
@@ -261,14 +268,25 @@ def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
     say(_proof_text(verdict, with_surplus=options.carries_deletes))
 
 
-def _remedy_text(mismatches: set[Mismatch]) -> str:
+def _remedy_text(mismatches: "set[Mismatch]") -> str:
+    from iotdb_cluster.apps.pipe.verification import Mismatch
+
+    remedies = {
+        Mismatch.MISSING: "--repair sends what is missing at the centre",
+        Mismatch.CONFLICT: _OVERWRITE,
+        Mismatch.OTHER_TYPE: "For a series with two types, follow 'A series is left out' in docs/pipes.md",
+        Mismatch.SURPLUS: (
+            "What only the centre has may be the only copy, so it stays, unless the sender still has a DELETE to send. "
+            "--verify without --deletes ignores it"
+        ),
+    }
     if Mismatch.CONFLICT in mismatches:
         # A repair would replace the centre's values without a copy. --overwrite sends the missing points, too.
         mismatches = mismatches - {Mismatch.MISSING}
-    return ". ".join(remedy for kind, remedy in _REMEDIES.items() if kind in mismatches)
+    return ". ".join(remedy for kind, remedy in remedies.items() if kind in mismatches)
 
 
-def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:
+def _proof_text(verdict: "Verdict", *, with_surplus: bool) -> str:
     text = f"the centre has all {verdict.points:,} points of the edge"
     if verdict.skipped_points:
         text = f"the centre has the {verdict.points:,} compared {plural(verdict.points, 'point')} of the edge"
@@ -281,7 +299,9 @@ def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:
     )
 
 
-def _centre_nodes(texts: list[str]) -> list[Address]:
+def _centre_nodes(texts: list[str]) -> "list[Address]":
+    from iotdb_cluster.client.connections.failover import parse_addresses
+
     if any("@" in text for text in texts):
         raise CommandRefused("--to has a login: set IOTDB_TO_USER and IOTDB_TO_PASSWORD instead")
     try:
@@ -291,6 +311,9 @@ def _centre_nodes(texts: list[str]) -> list[Address]:
 
 
 def _interval(text: str) -> int:
+    from iotdb_cluster.sql.times import duration_of
+    from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS
+
     interval_ms = duration_of(text) if re.fullmatch(r"([0-9]{1,9}(ms|s|m|h|d))+", text) else 0
     if not INTERVAL_RANGE_MS[0] <= interval_ms <= INTERVAL_RANGE_MS[1]:
         raise CommandRefused(f"--every {text}: choose a duration from 100ms to 31d, such as 10s")

@@ -3,21 +3,19 @@
 from collections.abc import Iterator, Sequence
 from datetime import UTC
 from itertools import islice
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from iotdb_cluster.apps.disputes.differences import DifferenceSearch, DifferingPoint, DifferingSeries
-from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
-from iotdb_cluster.apps.disputes.resolution import Resolution
 from iotdb_cluster.cli.backup_commands import administrator_calls
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, TimeoutOption, UserOption, complain, say
-from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.cli.target import address_of
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.messages.wording import counted
+
+if TYPE_CHECKING:
+    from iotdb_cluster.apps.disputes.differences import DifferingPoint, DifferingSeries
+    from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
 
 SHOWN_DISPUTES = 5
 """Further disputes are only named."""
@@ -53,6 +51,8 @@ def resolve(
       iotdb-cluster resolve
       iotdb-cluster resolve 5f3a09c1 --take 10.0.0.2:9003
     """
+    from iotdb_cluster.apps.disputes.replicas import Replicas
+
     if all_ and (names or take is None):
         raise CommandRefused("--all goes with --take, and without the name of a dispute")
     if take is not None and not (names or all_):
@@ -73,7 +73,7 @@ def resolve(
         raise typer.Exit(UNRESOLVED)
 
 
-def _named(disputes: Sequence[Dispute], names: Sequence[str]) -> list[Dispute]:
+def _named(disputes: "Sequence[Dispute]", names: Sequence[str]) -> "list[Dispute]":
     if unknown := sorted(set(names) - {dispute.name for dispute in disputes}):
         raise CommandRefused(
             f"there is no dispute {unknown[0]!r}. It may have ended or changed: run 'iotdb-cluster resolve' again"
@@ -81,7 +81,10 @@ def _named(disputes: Sequence[Dispute], names: Sequence[str]) -> list[Dispute]:
     return [dispute for dispute in disputes if not names or dispute.name in names]
 
 
-def _take(replicas: Replicas, disputes: Sequence[Dispute], address: str, timeout_s: float) -> None:
+def _take(replicas: "Replicas", disputes: "Sequence[Dispute]", address: str, timeout_s: float) -> None:
+    from iotdb_cluster.apps.disputes.resolution import Resolution
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     with ProgressBar() as bar:
         # A wrong choice for any dispute is refused before the first change.
         resolutions = [
@@ -96,8 +99,10 @@ def _take(replicas: Replicas, disputes: Sequence[Dispute], address: str, timeout
                 say(f"  {replicas.address_of(node)} keeps its former files in 'damaged', in its data directory")
 
 
-def _voter_at(address: str, replicas: Replicas, dispute: Dispute) -> int:
+def _voter_at(address: str, replicas: "Replicas", dispute: "Dispute") -> int:
     """A dead node and its successor may have one address. The one that responds is meant."""
+    from iotdb_cluster.cli.target import address_of
+
     nodes = [node.identifier for node in replicas.state.nodes if node.meta_address == address_of(address)]
     if not nodes:
         voters = ", ".join(map(replicas.address_of, dispute.voters))
@@ -105,7 +110,9 @@ def _voter_at(address: str, replicas: Replicas, dispute: Dispute) -> int:
     return min(nodes, key=lambda node: node in replicas.silent)
 
 
-def _show(replicas: Replicas, disputes: Sequence[Dispute], series_limit: int, point_limit: int) -> None:
+def _show(replicas: "Replicas", disputes: "Sequence[Dispute]", series_limit: int, point_limit: int) -> None:
+    from iotdb_cluster.sql.names import current_path_text
+
     for number, dispute in enumerate(disputes):
         first, last = _time_text(dispute.first, replicas), _time_text(dispute.last, replicas)
         say(f"dispute {dispute.name}: {current_path_text(dispute.database)} from {first} to {last}")
@@ -118,7 +125,10 @@ def _show(replicas: Replicas, disputes: Sequence[Dispute], series_limit: int, po
     say(f"  iotdb-cluster resolve {disputes[0].name if len(disputes) == 1 else 'DISPUTE'} --take HOST:META_PORT")
 
 
-def _show_series(replicas: Replicas, dispute: Dispute, series_limit: int, point_limit: int) -> None:
+def _show_series(replicas: "Replicas", dispute: "Dispute", series_limit: int, point_limit: int) -> None:
+    from iotdb_cluster.apps.disputes.differences import DifferenceSearch
+    from iotdb_cluster.cli.progress_bar import ProgressBar
+
     with ProgressBar() as bar:
         differing = list(islice(DifferenceSearch(replicas, dispute, bar).series(point_limit), series_limit + 1))
     for series in differing[:series_limit]:
@@ -130,7 +140,9 @@ def _show_series(replicas: Replicas, dispute: Dispute, series_limit: int, point_
         say("  the nodes that respond return equal points now")
 
 
-def _lines_of(series: DifferingSeries, replicas: Replicas, dispute: Dispute) -> Iterator[str]:
+def _lines_of(series: "DifferingSeries", replicas: "Replicas", dispute: "Dispute") -> Iterator[str]:
+    from iotdb_cluster.sql.names import current_path_text
+
     yield current_path_text(series.path)
     if len(set(series.counts.values())) > 1:
         counts = (f"{counted(count, 'point')} on {replicas.address_of(node)}" for node, count in series.counts.items())
@@ -143,7 +155,7 @@ def _lines_of(series: DifferingSeries, replicas: Replicas, dispute: Dispute) -> 
         yield "  further points differ: --points N shows more"
 
 
-def _texts_of(point: DifferingPoint) -> dict[int, str]:
+def _texts_of(point: "DifferingPoint") -> dict[int, str]:
     """Two kinds of NaN, two types or two long strings can look alike. Then their bits are shown, too."""
     distinct = {value for value in point.values.values() if value is not None}
     look_alike = len({value.text for value in distinct}) < len(distinct)
@@ -151,5 +163,5 @@ def _texts_of(point: DifferingPoint) -> dict[int, str]:
     return {node: "no point" if value is None else texts[value] for node, value in point.values.items()}
 
 
-def _time_text(time: int, replicas: Replicas) -> str:
+def _time_text(time: int, replicas: "Replicas") -> str:
     return exact_time_text(time, UTC, replicas.state.precision) or str(time)

@@ -1,4 +1,8 @@
-"""The subcommands of `iotdb-cluster`. Each is imported only when it is used, because their libraries load slowly."""
+"""The subcommands of `iotdb-cluster`. Each is imported only when it is used, because their libraries load slowly.
+
+The module of a subcommand is also imported for its `--help`. So it imports at its top only what its options need, and
+its functions import the rest. `tests/cli/test_imports.py` checks that.
+"""
 
 from collections.abc import Iterator, Mapping
 from enum import Enum, auto
@@ -6,9 +10,9 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 import typer
-from typer.core import TyperGroup
 
 from iotdb_cluster.cli.plain_help import PlainHelpCommand
+from iotdb_cluster.system.direct_options import DirectGroup
 from iotdb_cluster.system.linux import require_linux
 
 
@@ -154,7 +158,7 @@ class _LoadedOnUse(Mapping[str, Any]):
         return len(SUBCOMMANDS)
 
 
-class Subcommands(TyperGroup):
+class Subcommands(DirectGroup):
     """Lists the subcommands without importing them.
 
     Some versions of Typer bring their own copy of Click, so Click's types have no name that works in all of them.

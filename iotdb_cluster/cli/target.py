@@ -12,7 +12,6 @@ from iotdb_cluster.cli.local.single_node import configured_among
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
 from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
-from iotdb_cluster.client.admin.status import first_responding, meta_port_behind
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address, parse_address, parse_addresses
 from iotdb_cluster.client.connections.statuses import had_no_effect
@@ -27,8 +26,9 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.types.identity import address_text
 
 if TYPE_CHECKING:
@@ -64,12 +64,8 @@ def logged_in(
     Commands write their own statements in the `dialect` of 2020. Those that run a user's statements pass the option.
     For a command that `transfers` files, timeouts limit only silence.
     """
-    # Commands without a login do not need numpy and Arrow.
-    from iotdb_cluster.client.internal_session import TransferSession
-    from iotdb_cluster.client.session import Session
-
     nodes = client_nodes(node)
-    session = (TransferSession if transfers else Session)(nodes, user, password, dialect=dialect, **more)
+    session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, **more)
     try:
         session.open(within_ms=LOGIN_MS * len(nodes) + SLOW_LOGIN_MS)
     except TlsFailed as error:
@@ -94,6 +90,17 @@ def logged_in(
     if sys.stderr.isatty():
         print(f"connected to {address_text(session.node)}", file=sys.stderr)
     return session
+
+
+def _session_class(*, transfers: bool) -> "type[Session]":
+    """Import the class only now, because commands without a login do not need numpy and Arrow."""
+    if transfers:
+        from iotdb_cluster.client.internal_session import TransferSession
+
+        return TransferSession
+    from iotdb_cluster.client.session import Session
+
+    return Session
 
 
 def warn_without_quorum(meta: Address) -> None:
@@ -133,6 +140,8 @@ def meta_node(meta: Sequence[str] | None) -> Address:
 
     Of several addresses, one that responds is chosen; raises `CommandRefused` if there is none.
     """
+    from iotdb_cluster.client.admin.status import first_responding, meta_port_behind
+
     _, local = _this_machine()
     if meta:
         named = addresses_of(meta)

@@ -24,8 +24,8 @@ def cell_texts(column: pa.ChunkedArray) -> list[str]:
     """Each value as the shortest text that reads back to it: a FLOAT of 4.4 is `4.4`. A gap is empty."""
     if pa.types.is_timestamp(column.type):
         column = time_texts(column)
-    texts: list[str] = column.cast(pa.string()).fill_null("").to_pylist()
-    return texts
+    # `fill_null` would make Arrow import pandas, if that is installed.
+    return [text or "" for text in column.cast(pa.string()).to_pylist()]
 
 
 def short_names(headings: Sequence[str]) -> Names:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, tzinfo
 from functools import partial
-from typing import Any, Self, overload
+from typing import TYPE_CHECKING, Any, Self, overload
 
 import numpy as np
 import pyarrow as pa
@@ -38,7 +38,9 @@ from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 from iotdb_cluster.types.status.jobs import JobStatus
-from iotdb_cluster.types.status.report import Report
+
+if TYPE_CHECKING:
+    from iotdb_cluster.types.status.report import Report
 
 FETCH_ROWS = 10_000
 
@@ -527,8 +529,10 @@ class Session:
         aggregations = tuple(answer.supportedTimeAggregationOperations)
         return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
 
-    def report(self) -> Report:
+    def report(self) -> "Report":
         """The state of the node and its cluster, with the databases that the user may see."""
+        from iotdb_cluster.types.status.report import Report
+
         return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
 
     def report_job(self, status: JobStatus, *, within_ms: int | None = None) -> None:

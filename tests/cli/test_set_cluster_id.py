@@ -23,7 +23,7 @@ FILE = Path("conf/iotdb-cluster.yaml")
 def in_an_empty_home(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr("iotdb_cluster.cli.node_commands.CONF_DIRECTORIES", (FILE.parent,))
+    monkeypatch.setattr("iotdb_cluster.cli.target.CONF_DIRECTORIES", (FILE.parent,))
 
 
 def set_cluster_id(*arguments):

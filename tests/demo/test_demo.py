@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from iotdb_cluster.demo import __main__ as main_job
 from iotdb_cluster.demo import comparison, grow_and_shrink, load_and_lose, writers
+from iotdb_cluster.demo import scenes as main_job
 from iotdb_cluster.demo.comparison import compare_all, tell_temperatures
 from iotdb_cluster.demo.plot import draw_temperatures
 from iotdb_cluster.demo.stations import load_sites

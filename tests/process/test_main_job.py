@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.demo import __main__ as main_job
+from iotdb_cluster.demo import scenes as main_job
 from tests.process.conftest import COMMAND, is_alive, wait_for
 
 pytestmark = [pytest.mark.process, pytest.mark.long]

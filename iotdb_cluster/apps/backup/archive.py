@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from operator import index
 
-from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, BackupPart, uncovered
 from iotdb_cluster.apps.backup.places import Place, open_place
 from iotdb_cluster.apps.backup.saved_files import FILES, SavedFiles
@@ -27,6 +26,7 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.system.option_defaults import DECODED_MAX_MB
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.paths import check_database

@@ -13,11 +13,10 @@ import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.parquet.reader import LONG_TEXT_BYTES
+from iotdb_cluster.system.option_defaults import DECODED_USUAL_MB
 from iotdb_cluster.types.helpers.sizes import MIB
 
-DECODED_MAX_MB = 512
-USUAL_BYTES = 16 * MIB
-"""A row group with only numbers needs less."""
+USUAL_BYTES = DECODED_USUAL_MB * MIB
 
 _VALUE_BYTES = 8
 _STRING_ENCODINGS = frozenset({"PLAIN", "PLAIN_DICTIONARY", "RLE", "RLE_DICTIONARY", "BIT_PACKED"})

@@ -6,31 +6,28 @@ import signal
 import sys
 import threading
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
-import structlog
 import typer
 
-from iotdb_cluster.apps.gateway.process import GatewayProcess
-from iotdb_cluster.apps.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
-from iotdb_cluster.client.connections.cluster_secrets import tls_for
-from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
 from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
+from iotdb_cluster.system.direct_options import DirectCommand
 from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, with_priority
 from iotdb_cluster.system.machine_memory import read_memory
-from iotdb_cluster.system.text_log import text_renderers
-from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
+
+if TYPE_CHECKING:
+    from iotdb_cluster.apps.gateway.process import GatewayProcess
 
 DEFAULT_NODE = "127.0.0.1:55560"
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
 
-@app.command(context_settings={"help_option_names": ["-h", "--help"]})
+@app.command(cls=DirectCommand, context_settings={"help_option_names": ["-h", "--help"]})
 @with_tls_flags
 def gateway(
     node: Annotated[
@@ -72,6 +69,12 @@ def gateway(
     Example:
       iotdb-cluster gateway --node 10.0.0.1:55560 --node 10.0.0.2:55560
     """
+    from iotdb_cluster.apps.gateway.process import GatewayProcess
+    from iotdb_cluster.apps.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
+    from iotdb_cluster.client.connections.cluster_secrets import tls_for
+    from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
+    from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
+
     _set_up_log()
     try:
         if (tls_cert is None) != (tls_key is None):
@@ -114,7 +117,7 @@ def gateway(
         raise typer.Exit(2) from error
 
 
-def _stop_at_end_of_input(process: GatewayProcess) -> None:
+def _stop_at_end_of_input(process: "GatewayProcess") -> None:
     # A thread that waits in `sys.stdin` holds its lock, and Python aborts if it finds that at its exit.
     while os.read(sys.stdin.fileno(), 1_024):
         pass
@@ -127,6 +130,10 @@ def _add_priority(_logger: object, method: str, line: object) -> str:
 
 def _set_up_log() -> None:
     """Log as text on a terminal, else as JSON. Tracebacks leave out variables, which may hold passwords."""
+    import structlog
+
+    from iotdb_cluster.system.text_log import text_renderers
+
     as_json: list[structlog.typing.Processor] = [
         structlog.processors.format_exc_info,
         structlog.processors.JSONRenderer(),

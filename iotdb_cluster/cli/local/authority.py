@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.system.new_files import write_file
-from iotdb_cluster.tls import VALID_DAYS
+from iotdb_cluster.system.option_defaults import VALID_DAYS
 
 AUTHORITY_DAYS = 7_300
 

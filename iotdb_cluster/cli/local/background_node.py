@@ -32,7 +32,7 @@ from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeE
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.protocol.network.local_node import known_members, members_text, own_redirects
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import load, sql_port_notice
 from iotdb_cluster.server.node.configuration.paths import as_named
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
@@ -41,6 +41,7 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, Ide
 from iotdb_cluster.storage.slots.zones import IDENTIFIERS
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
+from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.processes.exits import explain_exit
 from iotdb_cluster.types.status.needed_members import group_that_needs

@@ -22,12 +22,9 @@ from typing import Any
 
 import yaml
 
-from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
-from iotdb_cluster.protocol.rpc.listener import is_outgoing
-from iotdb_cluster.server.node.children import gateway
 from iotdb_cluster.server.node.configuration.config import load_file
 from iotdb_cluster.server.node.configuration.variables import without_settings
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
@@ -111,6 +108,8 @@ class LocalNode:
 
         The node is asked, because another program might respond at the port, and a full disk loses lines of the log.
         """
+        from iotdb_cluster.server.node.children import gateway
+
         has_gateway = report.has_gateway
         if has_gateway is None:  # Benchmarks also run earlier releases.
             has_gateway = "gateway_serves" in self._gateway_output()
@@ -126,6 +125,8 @@ class LocalNode:
         return refusal[1] if refusal else ""
 
     def _gateway_output(self) -> str:
+        from iotdb_cluster.server.node.children import gateway
+
         path = self.directory / gateway.LOG_FILE
         lines = path.read_bytes() if path.exists() else b""
         was_rotated = len(lines) < self.gateway_log_start
@@ -311,6 +312,9 @@ class LocalCluster:
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
         """Start the process of a node. Its output goes to `output.txt` in its directory."""
+        from iotdb_cluster.cli.local.background_node import spawn_node
+        from iotdb_cluster.server.node.children import gateway
+
         gateway_log = node.directory / gateway.LOG_FILE
         node.gateway_log_start = gateway_log.stat().st_size if gateway_log.exists() else 0
         conf, output = node.directory / "conf", node.directory / "output.txt"
@@ -521,6 +525,8 @@ def choose_ports(node_count: int, client_port: int | None) -> list[tuple[int, in
 
 def _check_client_port(port: int) -> None:
     """Raise `StartRefused` if a port that the user has chosen is not free."""
+    from iotdb_cluster.protocol.rpc.listener import is_outgoing
+
     if not _is_free(port):
         holder = "an outgoing connection has it, for up to a minute" if is_outgoing(port) else "is in use"
         raise StartRefused(f"client port {port}: {holder}; name others by --client-port, or none for free ones")

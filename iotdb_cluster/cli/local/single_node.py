@@ -5,17 +5,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.server.node.configuration.config import (
-    CONFIGURED,
-    YAML_NAME,
-    files_in,
-    is_configured,
-    load,
-    load_file,
-)
+from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in, is_configured, load, load_file
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.system.option_defaults import CONFIGURED
 
 DIRECTORY = ".iotdb-cluster"
 """In the home directory."""

@@ -7,12 +7,10 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 
 from iotdb_cluster.cli.options import DialectOption, NodeOption, PasswordOption, UserOption, ZoneOption, zone_named
-from iotdb_cluster.cli.shell.statements import FORMATS, TABLE, Quit, Statements
-from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.option_defaults import RESULT_FORMATS
 
 
 def sql(
@@ -25,7 +23,8 @@ def sql(
         typer.Option("-e", "--execute", metavar="SQL", help="Execute the statement and exit; repeatable."),
     ] = None,
     shape: Annotated[
-        str, typer.Option("--format", metavar="|".join(FORMATS), help="Default: the ending of --output, or table.")
+        str,
+        typer.Option("--format", metavar="|".join(RESULT_FORMATS), help="Default: the ending of --output, or table."),
     ] = "",
     output: Annotated[Path | None, typer.Option("-o", "--output", help="File for the result of one query.")] = None,
     guard: Annotated[bool, typer.Option("--guard", help="In CSV, write =1+1 as '=1+1, for spreadsheets.")] = False,
@@ -38,10 +37,15 @@ def sql(
 
     A statement that fails ends the command with exit status 1, except at the prompt.
     """
+    from rich.console import Console
+
+    from iotdb_cluster.cli.shell.statements import TABLE, Quit, Statements
+    from iotdb_cluster.cli.target import logged_in
+
     ending = output.suffix.removeprefix(".").lower() if output else ""
-    shape = shape or (ending if ending in FORMATS else TABLE)
-    if shape not in FORMATS:
-        raise CommandRefused(f"--format {shape}: one of {', '.join(FORMATS)} is needed")
+    shape = shape or (ending if ending in RESULT_FORMATS else TABLE)
+    if shape not in RESULT_FORMATS:
+        raise CommandRefused(f"--format {shape}: one of {', '.join(RESULT_FORMATS)} is needed")
     if ask_password:
         password = typer.prompt("password", hide_input=True, err=True)
     zone, console = zone_named(time_zone), Console(soft_wrap=False)

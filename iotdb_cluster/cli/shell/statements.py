@@ -49,7 +49,6 @@ A statement ends with ; or where it is complete; an empty line sends what is the
 WORDS = {"help": "\\h", "?": "\\h", "exit": "\\q", "quit": "\\q"}
 """Words that new users type at a prompt. No statement begins with them."""
 TABLE = "table"
-FORMATS = (TABLE, *WRITERS)
 
 INCLUDE_DEPTH = 8
 

@@ -3,15 +3,17 @@
 import os
 from collections.abc import Callable, Iterable
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.network.dialer import redirect
-from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects
-from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.tls import Certificates, File, Tls
 from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
+
+if TYPE_CHECKING:
+    from iotdb_cluster.settings import Settings
 
 _known: dict[Address, str] = {}
 """By the address of a meta port or data port, because a process may deal with several clusters."""
@@ -29,6 +31,8 @@ def remember_secret(addresses: Iterable[Address], secret: str) -> None:
 
 def secret_for(address: Address) -> str:
     """The remembered secret of an address, or the one in the environment. Empty if there is none."""
+    from iotdb_cluster.settings import SECRET_VARIABLE
+
     if address in _known:
         return _known[address]
     return secret_in_environment(SECRET_VARIABLE, keeps_byte_order_mark=True) or ""
@@ -42,11 +46,13 @@ def remember_members(known: Address, members: Iterable[Address]) -> None:
             _known_tls.setdefault(address, _known_tls[known])
 
 
-def remember_configuration(settings: Settings, *other_meta_ports: Address) -> None:
+def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> None:
     """Use the secret and the certificates of a node for its own ports and those of its cluster.
 
     If the node is on this machine, also connect to it where it listens.
     """
+    from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects
+
     if has_run_here(settings):
         redirect(own_redirects(settings))
     others = (*settings.seeds, *known_members(settings))

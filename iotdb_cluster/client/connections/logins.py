@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from iotdb_cluster.client.connections.failover import OVERLOAD_WAIT_SHARE, Address, Failover
 from iotdb_cluster.client.connections.routes import RouteFinder, Routes
@@ -17,7 +17,9 @@ from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES,
 from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.status.report import Report
+
+if TYPE_CHECKING:
+    from iotdb_cluster.types.status.report import Report
 
 SERVICE = "ClientExtension"
 """Has the calls of `TSIService`, which every server knows, and those of this project."""
@@ -181,14 +183,18 @@ class Logins:
             self._finder.note_miss()
         return self._by_leader[leader]
 
-    def _ask_layout(self) -> tuple[Address, Report]:
+    def _ask_layout(self) -> "tuple[Address, Report]":
+        from iotdb_cluster.types.status.report import Report
+
         def attempt(login: Login, timeout_ms: int) -> tuple[Address, Report]:
             answer = login.client.call("report", (login.session_id,), min(timeout_ms, REPORT_TIMEOUT_MS))
             return login.address, Report.from_json(answer.json)
 
         return self._for_reports.run(attempt, repeatable=True)
 
-    def _ask_node(self, address: Address) -> Report:
+    def _ask_node(self, address: Address) -> "Report":
+        from iotdb_cluster.types.status.report import Report
+
         with ThriftClient(address, SERVICE, connect_timeout_ms=REPORT_TIMEOUT_MS, tls=self._account.tls) as client:
             return Report.from_json(client.call("health", (False,), REPORT_TIMEOUT_MS).json)
 

@@ -3,13 +3,16 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from time import monotonic
+from typing import TYPE_CHECKING
 
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.identity import NodeId, Term
-from iotdb_cluster.types.status.report import Report
+
+if TYPE_CHECKING:
+    from iotdb_cluster.types.status.report import Report
 
 ROUTES_FOR_S = 10.0
 """Leaders change without notice, so the nodes are asked again after this time."""
@@ -27,7 +30,7 @@ class Routes:
     costs time, because every node forwards calls to the leader.
     """
 
-    def __init__(self, layout: Report | None, reports: Mapping[Address, Report]) -> None:
+    def __init__(self, layout: "Report | None", reports: "Mapping[Address, Report]") -> None:
         address_of = {report.node.identifier: address for address, report in reports.items()}
         leaders: dict[NodeId, tuple[Term, NodeId]] = {}
         for report in reports.values():
@@ -70,8 +73,8 @@ class RouteFinder:
     def __init__(
         self,
         given: Sequence[Address],
-        ask_layout: Callable[[], tuple[Address, Report]],
-        ask_node: Callable[[Address], Report],
+        ask_layout: "Callable[[], tuple[Address, Report]]",
+        ask_node: "Callable[[Address], Report]",
     ) -> None:
         self._given = given
         self._ask_layout = ask_layout
@@ -114,7 +117,7 @@ class RouteFinder:
         ]
         return Routes(layout, self._reports_at(others, layout) | reports)
 
-    def _reports_at(self, addresses: Iterable[Address], layout: Report) -> dict[Address, Report]:
+    def _reports_at(self, addresses: Iterable[Address], layout: "Report") -> "dict[Address, Report]":
         """Ask all nodes at once, so that silent ones share one timeout.
 
         In the client's network, the address of a member may belong to a node of another cluster. That one is left out.
@@ -130,7 +133,7 @@ class RouteFinder:
                 self._silent_until_s[address] = monotonic() + SILENT_FOR_S
         return reports
 
-    def _report_at(self, address: Address) -> Report | None:
+    def _report_at(self, address: Address) -> "Report | None":
         try:
             return self._ask_node(address)
         except RequestError:

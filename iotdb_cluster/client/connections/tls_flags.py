@@ -7,8 +7,6 @@ from typing import Annotated, Any
 
 import typer
 
-from iotdb_cluster.client.connections.cluster_secrets import tls_flags
-
 _OPTIONS = {
     "tls": typer.Option(metavar="off|allow|require", help="TLS to the nodes. One of the three files implies require."),
     "ca_file": typer.Option(metavar="FILE", help="The authority that the nodes' certificates must come from."),
@@ -22,6 +20,8 @@ def with_tls_flags(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def run(**arguments: Any) -> None:
+        from iotdb_cluster.client.connections.cluster_secrets import tls_flags
+
         tls_flags[:] = [arguments.pop(name) for name in _OPTIONS]
         try:
             command(**arguments)

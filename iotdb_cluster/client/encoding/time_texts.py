@@ -2,6 +2,9 @@
 
 Arrow must never format a timestamp that has a zone. It takes the rules from the system's files, even for UTC, and those
 may be outdated, overwritten or missing.
+
+`time_texts` passes no Python or numpy values to Arrow. To convert them, Arrow would import pandas if that is installed,
+which takes longer than all the rest of a short command.
 """
 
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
@@ -11,8 +14,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow, column_to_arrow
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_S = 86_400
@@ -35,10 +41,25 @@ def time_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
     Times outside the calendar are plain numbers.
     """
     texts = pc.replace_substring(_with_offsets(column, ":"), " ", "T")
-    numbers = column.cast(pa.int64())
-    seconds = pc.floor(pc.divide(numbers.cast(pa.float64(), safe=False), _PER_SECOND[column.type.unit]))
-    has_date = pc.and_(pc.greater_equal(seconds, _FIRST_S), pc.less(seconds, _END_S))
-    return pc.if_else(has_date, texts, numbers.cast(pa.string()))
+    seconds = _numbers(column) // _PER_SECOND[column.type.unit]
+    has_date = column_to_arrow(Column((seconds >= _FIRST_S) & (seconds < _END_S)), DataType.BOOLEAN)
+    return pc.if_else(has_date, texts, column.cast(pa.int64()).cast(pa.string()))
+
+
+def _numbers(column: pa.ChunkedArray) -> np.ndarray:
+    """The timestamps as numbers, with 0 for a missing one."""
+    if not len(column):
+        return np.zeros(0, np.int64)
+    numbers = column_from_arrow(column if isinstance(column, pa.ChunkedArray) else pa.chunked_array([column]), None)
+    return numbers.values if numbers.valid is None else np.where(numbers.valid, numbers.values, 0)
+
+
+def _integers(values: np.ndarray) -> pa.Array:
+    return column_to_arrow(Column(values.astype(np.int64, copy=False)), DataType.INT64)
+
+
+def _strings(*texts: str) -> pa.Array:
+    return column_to_arrow(Column(np.array([text.encode() for text in texts], object)), DataType.TEXT)
 
 
 def cast_in_zone(column: pa.Array, kind: pa.DataType) -> pa.Array:
@@ -54,14 +75,15 @@ def cast_in_zone(column: pa.Array, kind: pa.DataType) -> pa.Array:
 def _with_offsets(column: pa.ChunkedArray, separator: str) -> pa.ChunkedArray:
     minutes = _offset_minutes(column)
     clocks = _wall_clocks(column, minutes).cast(pa.string())
+    utc_suffix, nothing = _strings("Z", "")
     if column.type.tz == "UTC":
-        return pc.binary_join_element_wise(clocks, "Z", "")
+        return pc.binary_join_element_wise(clocks, utc_suffix, nothing)
     distinct, positions = np.unique(minutes, return_inverse=True)
     offsets = [
         f"{'-' if count < 0 else '+'}{abs(count) // 60:02}{separator}{abs(count) % 60:02}"
         for count in distinct.tolist()
     ]
-    return pc.binary_join_element_wise(clocks, pa.array(offsets, pa.string()).take(positions), "")
+    return pc.binary_join_element_wise(clocks, _strings(*offsets).take(_integers(positions)), nothing)
 
 
 def _offset_minutes(column: pa.ChunkedArray) -> np.ndarray:
@@ -70,7 +92,7 @@ def _offset_minutes(column: pa.ChunkedArray) -> np.ndarray:
     except RequestError as error:  # A user's file may name any zone.
         raise pa.ArrowInvalid(error.message) from error
     per_second = _PER_SECOND[column.type.unit]
-    numbers = column.cast(pa.int64()).fill_null(0).to_numpy()
+    numbers = _numbers(column)
     # A statement takes no offset with seconds, which some zones had before 1972.
     minutes: np.ndarray = np.trunc(utc_offsets_s(numbers // per_second, zone) / 60).astype(np.int64)
     limit = _NUMBER_MAX - _DAY_S * per_second
@@ -81,7 +103,7 @@ def _offset_minutes(column: pa.ChunkedArray) -> np.ndarray:
 def _wall_clocks(column: pa.ChunkedArray, offset_minutes: np.ndarray) -> pa.ChunkedArray:
     """The local times, as timestamps without a zone."""
     shifts = offset_minutes * 60 * _PER_SECOND[column.type.unit]
-    return pc.add(column.cast(pa.int64()), shifts).cast(pa.timestamp(column.type.unit))
+    return pc.add(column.cast(pa.int64()), _integers(shifts)).cast(pa.timestamp(column.type.unit))
 
 
 def utc_offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:

@@ -13,17 +13,14 @@ SWEEP_INTERVAL_MS = 7 * 86_400_000
 
 
 class Search(Enum):
-    """The kinds of compaction work that a replica asks its store to look for."""
+    """What a replica asks its store for."""
 
     URGENT_WORK = "merges, splits and rewrites"
     ALL_WORK = "folds, too"
 
 
 class CompactionTiming:
-    """Decides when a replica should look for compaction work.
-
-    A search that has found nothing is repeated only after a change, and folds are charged to background time.
-    """
+    """A search that has found nothing is repeated only after a change, and folds take background time."""
 
     def __init__(self, now_ms: int, background: BackgroundTime, group: GroupId) -> None:
         self._background = background
@@ -33,14 +30,14 @@ class CompactionTiming:
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
 
     def reopen(self, *searches: Search) -> None:
-        """Make these searches due again, after a change of the files, the format, a plan or the free disk space."""
+        """Something has changed that may give these searches work: the files, the format, a plan or the free disk."""
         self._open.update(searches)
 
     def is_open(self, search: Search) -> bool:
         return search in self._open
 
     def take_sweep(self, now_ms: int) -> bool:
-        """Return True if the periodic sweep is due, and schedule the next one."""
+        """True once in each interval."""
         if now_ms < self._sweep_at_ms:
             return False
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS

@@ -54,10 +54,7 @@ class Flusher:
         is_fence_up: Callable[[], bool],
         splits: Callable[[GroupId], Mapping[str, BucketSplit]],
     ) -> None:
-        """Create the flusher of a replica.
-
-        `is_fence_up` returns True while writers wait behind a fence, and then the flush that they need comes first.
-        """
+        """`is_fence_up` returns True while writers wait behind a fence. Then the flush that they need comes first."""
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
@@ -94,17 +91,14 @@ class Flusher:
         return self._member.store.health.failed_jobs.flush is not None and self._is_memory_full
 
     def move_refusal(self) -> JobFailed | None:
-        """Return an error if a job that this replica must run as the source of a move is failing. For any thread."""
+        """The error if a job fails that this replica must run as the source of a move. For any thread."""
         store = self._member.store
         if store.health.failed_jobs.flush is not None:
             return self._failure_of("flush")
         return self._failure_of("compaction") if store.health.failed_jobs and store.files.needs_split else None
 
     def _failure_of(self, job: str) -> JobFailed:
-        """Return the error for a failed job.
-
-        It leaves out the cause, which may name series that the caller must not see.
-        """
+        """The cause may name series that the caller must not see."""
         member = self._member
         return JobFailed(
             f"node {member.context.me.identifier} has given up a {job} of data group {member.group}, because it would "
@@ -156,7 +150,7 @@ class Flusher:
         self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
 
     def _refuses_flush(self) -> bool:
-        """Return True if a flush has failed recently or does not fit on the disk, and fail all who wait for it."""
+        """True if a flush has failed lately, or does not fit on the disk. Those who wait for it get the error."""
         failed = self._member.store.health.failed_jobs.flush
         refusal = self._failure_of("flush") if failed is not None and failed.is_paused else self._space.flush_refusal()
         if refusal is None:
@@ -167,25 +161,25 @@ class Flusher:
         return True
 
     def _reclaim(self) -> bool:
-        """Start a job that frees space on a low disk, if one is due. Return True if it has started."""
+        """True if a job has begun that frees space on a low disk."""
         job = self._space.begin_reclaim()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
 
     def _switch_to_tiles(self) -> bool:
-        """Start a job that puts the files of an ordered span into the catalog, if one is due. Return True if so."""
+        """True if a job has begun that puts the files of an ordered span into the catalog."""
         job = self._member.store.ordering.begin_switch()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
 
     def look_for_work(self) -> None:
-        """Make compaction search again, because files that it had to leave alone are available once more."""
+        """Compaction has left some files alone for a while, and may take them again."""
         self._compactions.reopen(*Search)
 
     def waiting_space(self) -> Iterator[WaitingSpace]:
-        """Yield the disk space that deleted points still take, if the disk is low. For any thread."""
+        """For any thread."""
         return self._space.waiting()
 
     def _has_time_to_flush(self) -> bool:
@@ -206,10 +200,7 @@ class Flusher:
         return self._checked_room
 
     def _split_for_fence(self) -> None:
-        """Start to split the files that a move needs while its fence is up in this group.
-
-        The move waits for these files, so the split cannot wait for the end of the move.
-        """
+        """A move that is fenced here waits for these files, so they cannot wait for its end."""
         member = self._member
         if not (
             self._compactions.is_open(Search.URGENT_WORK) and member.store.files.has_splits and member.moves.has_fence
@@ -261,7 +252,7 @@ class Flusher:
         return restrictions
 
     def _must_stop_compaction(self) -> bool:
-        """Return True if a running compaction must give way. The thread of the job calls this."""
+        """For the thread of the job."""
         member = self._member
         if self._optional.must_stop():
             return True

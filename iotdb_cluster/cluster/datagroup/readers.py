@@ -1,4 +1,4 @@
-"""Keeps the readers that other nodes have opened here, until `endQuery`, the end of the data, or an idle limit."""
+"""Readers that other nodes have opened here, until `endQuery`, the end of the data, or an idle limit."""
 
 import itertools
 import threading

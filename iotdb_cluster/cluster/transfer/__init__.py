@@ -1,1 +1,1 @@
-"""Copies data files between nodes, for snapshots, repairs, moves and backups."""
+"""Data files on their way from one place to another."""

@@ -1,7 +1,4 @@
-"""Computes *marks*, which are digests of an offer's history up to some time.
-
-Up to a mark that two offers share, no period needs to be compared.
-"""
+"""Digests of the older history of an offer. Up to a mark that two offers share, no period needs a comparison."""
 
 import hashlib
 import json
@@ -25,10 +22,7 @@ _TIME_ORDER = attrgetter("min_time", "digest")
 
 
 def marks_of(database: DatabaseContent, all_deletions: Sequence[Deletion]) -> Iterator[HistoryMark]:
-    """Yield the marks of a database, oldest first.
-
-    The last one covers the whole database, and no file has points on both sides of a mark.
-    """
+    """The last mark covers the whole database. No file has times on both sides of a mark."""
     files = sorted(database.files, key=_TIME_ORDER)
     deletions = deletions_of(database.path, all_deletions)
     reach = list(accumulate([file.max_time for file in files], max))

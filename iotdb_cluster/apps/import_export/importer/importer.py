@@ -33,7 +33,7 @@ from iotdb_cluster.apps.import_export.importer.reader import Reader, all_rows
 from iotdb_cluster.apps.import_export.importer.restored_keys import check_tag_keys, propose_tag_keys
 from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
 from iotdb_cluster.apps.import_export.importer.series_units import SeriesUnits
-from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
+from iotdb_cluster.apps.import_export.importer.sources.containers import Spool, inputs_of
 from iotdb_cluster.apps.import_export.importer.sources.open_table import open_tables
 from iotdb_cluster.apps.import_export.importer.sources.table import Table, UnreadableRow, ignore_row, sample_of
 from iotdb_cluster.apps.import_export.importer.stated_zones import check_zone
@@ -46,6 +46,7 @@ from iotdb_cluster.apps.import_export.importer.unused_options import check_optio
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, MalformedInput, PathIllegal, RequestError, ValueRefused
+from iotdb_cluster.system.option_defaults import UNPACKED_MAX_BYTES
 from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.paths import name_of

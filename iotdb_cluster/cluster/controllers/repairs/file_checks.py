@@ -44,10 +44,7 @@ SAVE_MS = 60_000
 
 
 class _Position(NamedTuple):
-    """The place of a file in the order of a pass.
-
-    It uses the file's first timestamp, because merges change the names of files, but hardly their time ranges.
-    """
+    """Where a file is in the order of a pass. Merges change the names of files, but hardly their times."""
 
     group: GroupId
     database: str
@@ -55,9 +52,9 @@ class _Position(NamedTuple):
 
 
 def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
-    """Check all data files of the node once, in small steps.
+    """Make one pass. Yield true after each step, and while the next one waits for background time.
 
-    Yield True after each step, and while the next one waits for background time. The stores record any damage.
+    The stores note the damage.
     """
     steps = _steps_of_pass(context, groups)
     while True:
@@ -161,10 +158,7 @@ def _load_position(context: Context) -> _Position | None:
 
 
 def _save_position(context: Context, position: _Position) -> None:
-    """Save how far the pass has got.
-
-    A nearly full disk keeps the old position, because a failed write would stop the node.
-    """
+    """A write that fails would stop the node, so a nearly full disk keeps the old position."""
     if (
         supports(context.runtime.journal.format, Feature.CHECK_POSITION)
         and context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES

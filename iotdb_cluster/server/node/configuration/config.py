@@ -28,15 +28,13 @@ from iotdb_cluster.server.node.configuration.variables import (
 )
 from iotdb_cluster.settings import SECRETS, SeedNode, Settings, is_loopback, seed_nodes_text
 from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.option_defaults import CONFIGURED
 from iotdb_cluster.system.secret_files import read_secret
 from iotdb_cluster.types.helpers.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
 from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, has_placeholder
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.processes.exits import sql_not_served
 from iotdb_cluster.types.status.report import Report
-
-CONFIGURED = Path("conf")
-"""The configuration directory of a command that names none."""
 
 YAML_NAME = "iotdb-cluster.yaml"
 PROPERTIES_NAME = "iotdb-cluster.properties"

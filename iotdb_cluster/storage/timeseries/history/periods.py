@@ -21,10 +21,7 @@ _MIN_TIME = attrgetter("min_time")
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A set of files whose time ranges overlap, oldest version first.
-
-    These files and `deletions` alone decide which points are visible in the period.
-    """
+    """Files whose times overlap, oldest version first. They and `deletions` alone decide which points are visible."""
 
     first: int
     last: int
@@ -37,17 +34,14 @@ class Period:
         return sum(file.size for file in self.files)
 
     def is_expiring(self, expiry_times: Container[int]) -> bool:
-        """Return True if an expiry has come only part of the way through the period.
-
-        Each later expiry then gives it another key.
-        """
+        """True if an expiry has come only part of the way through it. Each further step gives it another key."""
         return any(each.is_expiry(expiry_times) and each.until < self.last for each in self.deletions)
 
     def summary(self, checksum: Checksum | None) -> PeriodSummary:
         return PeriodSummary(self.first, self.last, self.size, checksum)
 
     def key(self, conversions: bytes) -> bytes:
-        """Return a digest of all that the visible points depend on. `conversions` stands for the widened series.
+        """A digest of all that the visible points depend on. `conversions` stands for the widened series.
 
         A checksum is saved under this key, so no job has to invalidate it. Names and numbers are left out, because a
         copy changes them. A deletion counts only within the times of each file, because expiry keeps extending it.
@@ -97,7 +91,7 @@ def hides_in(deletion: Deletion, file: DataFile) -> bool:
 
 
 def clipped(deletion: Deletion, first: int, last: int, number: int) -> Deletion:
-    """Return the part of a deletion that lies between `first` and `last`, under another number."""
+    """The part of a deletion within some times, under another number."""
     return replace(deletion, number=number, since=max(deletion.since, first), until=min(deletion.until, last))
 
 

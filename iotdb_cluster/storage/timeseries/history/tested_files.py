@@ -13,9 +13,7 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class TestedFiles:
-    """The set of data files that have passed the whole test on this node.
-
-    The same decoder gets the same rows from the same bytes, so a later check of these files compares only their CRCs.
+    """The same decoder gets the same rows from the same bytes, so a later check of these files compares only CRCs.
 
     A record is a key in the cache of checksums, with an empty checksum. A lost one costs only another test.
     """

@@ -12,7 +12,7 @@ from iotdb_cluster.cli.local.single_node import conf_to_start, configured_among
 from iotdb_cluster.cli.options import PasswordOption
 from iotdb_cluster.client.connections.cluster_secrets import secret_for
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, load, load_file
+from iotdb_cluster.server.node.configuration.config import load, load_file
 from iotdb_cluster.server.node.configuration.variables import (
     OTHER_VARIABLES,
     SETTING_OF,
@@ -21,6 +21,7 @@ from iotdb_cluster.server.node.configuration.variables import (
 )
 from iotdb_cluster.settings import FIELDS, SECRETS, Settings
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, LocalAddress, encode_identity
+from iotdb_cluster.system.option_defaults import CONFIGURED
 from tests.project.test_settings import written
 
 SECRET = "sixteen letters or more"

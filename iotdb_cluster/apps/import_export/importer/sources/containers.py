@@ -23,14 +23,12 @@ from iotdb_cluster.apps.import_export.importer.sources.decompression import (
     xz_chunks,
 )
 from iotdb_cluster.errors import MalformedInput, ValueRefused
-from iotdb_cluster.types.helpers.sizes import GIB, size_text
+from iotdb_cluster.types.helpers.sizes import size_text
 from iotdb_cluster.types.messages.remedies import NO_TSFILES
 
 TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")
 
-UNPACKED_MAX_BYTES = 20 * GIB
-"""The default limit for everything that one import unpacks."""
 CHUNK_BYTES = 1024 * 1024
 WORKBOOK_PART = "xl/workbook.xml"
 
