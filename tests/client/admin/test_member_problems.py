@@ -9,8 +9,8 @@ from iotdb_cluster.cli.status_overview import show_overview
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.status.report import MoveReport, Report, SnapshotReport
-from tests.client.admin.test_problems import THIRD, assert_only, over_time, problems
-from tests.client.reports import at, blind, group, healthy
+from tests.client.admin.test_problems import STRANGER, THIRD, assert_only, over_time, problems
+from tests.client.reports import NODES, at, blind, group, healthy, report
 
 LEARNING = {"members": (1, 2), "learners": (3,)}
 NO_NAME = ("the look-up of db2 has failed",)
@@ -106,3 +106,59 @@ def test_status_lists_each_copy_with_its_progress_or_its_missing_room():
 def test_a_change_names_a_learner_that_does_not_respond():
     _, waiting = problems(*(healthy(me, group(2, 1, me, **LEARNING)) for me in (1, 2)))
     assert_only([waiting], "change_waiting", THIRD, "it is to join data 2, but does not respond")
+
+
+# -- a node and its successor
+
+SUCCEEDED = {"members": (*NODES, STRANGER), "successors": {3: 77}}
+
+
+def silence_of(node, found):
+    (message,) = [
+        each.message for each in found if each.kind == "node_silent" and f"(node {node}) does" in each.message
+    ]
+    return message
+
+
+def test_an_address_with_two_dead_members_is_named_once_and_waiting_is_not_advised():
+    lacking = {"members": (2, 3, 77)}
+    states = {3: "leaving", 77: "voter"}
+    found = problems(
+        healthy(1, group(2, None, 1, **lacking), states=states, **SUCCEEDED),
+        healthy(2, group(2, None, 2, **lacking), states=states, **SUCCEEDED),
+    )
+    assert "responds. Start 127.0.0.1:9003. If that is not possible, see" in found[0].message
+    assert "cannot finish while the group 'data 2' has no majority. Start 127.0.0.1:9003. " in silence_of(3, found)
+    assert "wait" not in silence_of(3, found) + silence_of(77, found)
+
+
+def test_a_member_whose_address_a_new_one_has_taken_is_not_to_be_started():
+    lacking = {"members": (1, 2, 3)}
+    found = problems(
+        healthy(1, group(2, None, 1, **lacking), **SUCCEEDED),
+        report(3, group(None, 1, 77), node=STRANGER, **SUCCEEDED),
+    )
+    assert "Start 127.0.0.1:9002. " in found[0].message
+
+
+def test_a_dead_successor_that_is_on_the_ring_without_a_vote_is_to_be_replaced():
+    changes = {"states": {3: "leaving", 77: "learner"}, "slots": {1: 1, 2: 1, 3: 1, 77: 0}, **SUCCEEDED}
+    found = problems(healthy(1, **changes), healthy(2, **changes))
+    assert "run 'iotdb-cluster replace 77'" in silence_of(77, found)
+    assert "may not finish without 127.0.0.1:9003 (node 77)" in silence_of(3, found)
+
+
+def test_the_obstacle_of_a_successor_is_shown_for_both_nodes():
+    changes = {"states": {77: "learner"}, **SUCCEEDED}
+    successor = report(3, group(None, 1, 77), node=STRANGER, obstacle="run ACCEPT REPLACEMENT", **changes)
+    found = problems(healthy(1, **changes), healthy(2, **changes), successor)
+    assert ["node_silent", "node_joining_or_leaving"] == [each.kind for each in found]
+    assert all("held up: run ACCEPT REPLACEMENT." in each.message for each in found)
+
+
+def test_a_removal_that_lacks_disk_space_does_not_ask_for_patience():
+    learning = {"members": (1, 3), "learners": (2,)}
+    leaving = {"states": {3: "leaving"}}
+    full = healthy(2, group(2, 1, 2, **learning, **at(7)), snapshots={2: WAITS_FOR_ROOM}, **DISK, **leaving)
+    silent, stuck = problems(healthy(1, group(2, 1, 1, **learning), **leaving), full)
+    assert f"until you have solved the problem '{stuck.kind}'" in silent.message

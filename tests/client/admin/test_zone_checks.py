@@ -181,8 +181,8 @@ def test_a_removal_is_advised_exactly_if_the_cluster_would_accept_it(count, repl
         ("abc", [3], "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md"),
         ("abcabc", [3], "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md"),
         ("abcd", [3], "If it is lost for good, run 'iotdb-cluster remove 10.0.0.3:9003'."),
-        ("abc", [2, 3], "cannot be removed or replaced while the group 'meta' has no majority"),
-        ("abccba", [3, 4], "cannot be removed or replaced while the group 'data 2' has no majority"),
+        ("abc", [2, 3], "replacing it does not help while the group 'meta' has no majority"),
+        ("abccba", [3, 4], "replacing it does not help while the group 'data 2' has no majority"),
     ],
 )
 def test_the_remedy_for_a_lost_node(ring, dead, words):

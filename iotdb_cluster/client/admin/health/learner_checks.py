@@ -28,7 +28,8 @@ def waiting(survey: HealthSurvey) -> Iterator[Finding]:
         groups = _groups_that_await(survey, node.identifier)
         if report is None:
             names = ", ".join(group_name(group.header) for group in groups)
-            reasons = [f"it is to join {names}, but does not respond"] if groups else []
+            remedy = "Waiting does not help: start this node, or else remove or replace it as 'status' advises"
+            reasons = [f"it is to join {names}, but does not respond. {remedy}"] if groups else []
         else:
             reasons = [progress_text(survey, report, group) for group in groups if not lacks_room(report, group)]
         if reasons:

@@ -1,29 +1,38 @@
 """What to do about a node that is lost for good. The advice is never a command that the cluster would refuse."""
 
-from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.client.admin.health.zone_verdict import is_worth_replacing, zones_in
 from iotdb_cluster.storage.slots.ring import identifiers_from
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.status.report import group_name
+from iotdb_cluster.types.status.report import Report, group_name
 
 _WITH_SYSTEMD = "With systemd, follow 'Replace a dead machine' in docs/guide/change-nodes.md in place of 'replace'"
+_RESCUE = "see 'After the loss of a majority' in docs/recovery.md"
 
 
 def remedy_for_loss(survey: HealthSurvey, node: Node) -> str:
-    """Sentences without the last full stop."""
-    is_replaced = survey.answer_at(node) is not None
-    situation = "A new member has its address" if is_replaced else "Start it again, or check the network"
+    """Say what to do about a silent member that is not being removed, in sentences without the last full stop."""
+    successor = _running_successor(survey, node)
+    if successor is None:
+        situation = "Start it again, or check the network"
+    elif successor.node.meta_address == node.meta_address:
+        situation = "A new member has its address"
+    else:
+        situation = f"The new member {address_text(successor.node.meta_address)} is to replace it"
     if lacking := group_without_majority(survey, node.identifier):
         return (
-            f"{situation}. It cannot be removed or replaced while the group '{lacking}' has no majority. If too many "
-            "of its members are lost for good, see 'After the loss of a majority' in docs/recovery.md"
+            f"{situation}. Removing or replacing it does not help while the group '{lacking}' has no majority. "
+            f"If too many of its members are lost for good, {_RESCUE}"
         )
-    removal = f"iotdb-cluster remove {address_text(node.meta_address)}"
+    removal = removal_command(survey, node)
     is_needed = _is_on_ring(survey, node.identifier) and len(_staying(survey)) <= (survey.newest.replica_num or 1)
-    if is_replaced and is_needed:
-        return f"{situation}. The old one can be removed once the new one is added"
-    if is_replaced:
-        return f"{situation}. Remove the old one: '{removal} --identifier {node.identifier}'"
+    if successor is not None:
+        if successor.obstacle:
+            return f"{situation}, but is held up: {successor.obstacle}"
+        if is_needed or survey.state_of(successor.node.identifier) != "voter":
+            return f"{situation}. The old one can be removed once the new one is added"
+        return f"{situation}. Remove the old one: '{removal}'{_risk_of_keeping(survey, node)}"
     replacement = f"{situation}. If it is lost for good, run 'iotdb-cluster replace {node.identifier}' on a new machine"
     if is_needed:
         return f"{replacement}: without one, fewer nodes than replicas would be left. {_WITH_SYSTEMD}"
@@ -33,11 +42,67 @@ def remedy_for_loss(survey: HealthSurvey, node: Node) -> str:
             f"{replacement} in the zone {zone}. After '{removal}' instead, the loss of a zone could stop the cluster. "
             f"{_WITH_SYSTEMD}"
         )
-    return f"{situation}. If it is lost for good, run '{removal}'"
+    return f"{situation}. If it is lost for good, run '{removal}'{_risk_of_keeping(survey, node)}"
+
+
+def removal_command(survey: HealthSurvey, node: Node) -> str:
+    """The command that removes this member and no other one."""
+    choice = f" --identifier {node.identifier}" if survey.others_at(node) else ""
+    return f"iotdb-cluster remove {address_text(node.meta_address)}{choice}"
+
+
+def _running_successor(survey: HealthSurvey, node: Node) -> Report | None:
+    """The report of the node that runs at the address of this member, or that has joined to replace it."""
+    successor = survey.newest.successors.get(node.identifier)
+    return survey.answer_at(node) or (None if successor is None else survey.reports.get(successor))
+
+
+def _risk_of_keeping(survey: HealthSurvey, node: Node) -> str:
+    """Say why a dead voter should not stay. Adding a node beside it has not restored the tolerance of failures."""
+    if survey.state_of(node.identifier) != "voter":
+        return ""
+    voters = {member.identifier for member in survey.members if survey.state_of(member.identifier) == "voter"}
+    is_one_too_many = 2 * (len(voters & survey.reports.keys()) - 1) <= len(voters)
+    risk = "the failure of any other node stops the cluster" if is_one_too_many else "its data groups lack a replica"
+    return (
+        ". Do that now, because adding a node does not replace it: until it is removed, it counts as one of "
+        f"{len(voters)} voters, and {risk}"
+    )
+
+
+def outlook_of_removal(survey: HealthSurvey, node: Node) -> str:
+    """Say whether the removal of a silent member ends by itself, in sentences without the last full stop."""
+    if stalled := next(filter(survey.has_lost_majority, survey.needed_groups), None):
+        return (
+            f"Its removal cannot finish while the group '{group_name(stalled.header)}' has no majority. "
+            f"{remedy_for_lost_majority(survey, stalled)}"
+        )
+    if awaited := [other.identifier for other in survey.silent if survey.state_of(other.identifier) != "leaving"]:
+        return (
+            f"It is being removed, but that may not finish without {survey.addresses_of(awaited)}. "
+            "Follow the advice for each other node that does not respond"
+        )
+    obstacles = {
+        "change_stuck": learner_checks.stuck,
+        "move_stuck": move_checks.stuck,
+        "series_do_not_fit": series_checks.change_waits,
+    }
+    if kind := next((kind for kind, check in obstacles.items() if any(check(survey))), None):
+        return f"It is being removed, but that cannot finish until you have solved the problem '{kind}'"
+    return "It is being removed; wait until that is done"
+
+
+def remedy_for_lost_majority(survey: HealthSurvey, group: GroupSurvey) -> str:
+    """Name the machines that can give a group its majority back, without the last full stop."""
+    if startable := survey.startable(group.voters):
+        return f"Start {survey.addresses_of(startable)}. If that is not possible, {_RESCUE}"
+    return f"New nodes run at the addresses of its lost members, but cannot take over their data: {_RESCUE}"
 
 
 def _is_on_ring(survey: HealthSurvey, node: NodeId) -> bool:
-    return survey.state_of(node) == "voter"
+    """True if the node has its place on the ring and keeps it. A successor gets that place just before its vote."""
+    state = survey.state_of(node)
+    return state == "voter" or (state == "learner" and node in survey.newest.slots)
 
 
 def _staying(survey: HealthSurvey) -> list[NodeId]:

@@ -56,7 +56,10 @@ def _why(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveRepo
         return f"{effect}Its files do not fit on the disk of {disks}: make room there, or {WITHOUT_ROOM}"
     involved = sorted({*_voters(survey, move.source), *_voters(survey, move.target)})
     if silent := [node for node in involved if node not in survey.reports]:
-        return f"{effect}It may wait for {survey.addresses_of(silent)}: start or remove what does not respond"
+        return (
+            f"{effect}It may wait for {survey.addresses_of(silent)}: start what does not respond, or else remove or "
+            "replace it as 'status' advises"
+        )
     if survey.leftover_groups & {move.source, move.target}:
         return f"{effect}It may wait for a dropped database that one of its groups keeps: see 'leftover_kept'"
     return (

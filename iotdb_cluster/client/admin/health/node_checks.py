@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
-from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
+from iotdb_cluster.client.admin.health.lost_nodes import outlook_of_removal, remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.dates.datetimes import utc_text
@@ -31,14 +31,15 @@ def silent(survey: HealthSurvey) -> Iterator[Finding]:
             continue  # It runs, but its report is larger than one packet.
         silent_ms = survey.silent_ms(node.identifier)
         heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
-        yield about_node(node, f"does not respond{heard}. {_remedy_for_silence(survey, node)}.")
+        which = f"(node {node.identifier}) " if survey.others_at(node) else ""
+        yield about_node(node, f"{which}does not respond{heard}. {_remedy_for_silence(survey, node)}.")
 
 
 def _remedy_for_silence(survey: HealthSurvey, node: Node) -> str:
     if refusal := survey.refusals.get(node.meta_address):
         return f"The request has failed: {refusal}"
     if survey.state_of(node.identifier) == "leaving":
-        return "It is being removed; wait until that is done"
+        return outlook_of_removal(survey, node)
     if refusal := refusal_by_peers(survey, node):
         return f"It {refusal}"
     return remedy_for_loss(survey, node)
@@ -201,25 +202,42 @@ def joining_or_leaving(survey: HealthSurvey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         if (state := survey.state_of(node)) != "voter":
             change = "removed" if state == "leaving" else "added"
-            advice = f"Keep it running until that is done.{_before_joining(survey, node)}{_awaited(survey)}"
+            advice = f"Keep it running until that is done.{_before_joining(survey, report)}{_awaited(survey, node)}"
             yield about_node(report.node, f"is being {change}, and has no vote. {advice}")
 
 
-def _before_joining(survey: HealthSurvey, node: NodeId) -> str:
+def _before_joining(survey: HealthSurvey, report: Report) -> str:
+    node = report.node.identifier
     if survey.state_of(node) == "leaving":
         return ""
+    if report.obstacle and not report.blind:
+        return f" It is held up: {report.obstacle}."
+    if replaced := _replaced_by(survey, node):
+        return f" It is taking the place of {survey.addresses_of(replaced)}."
     if change := survey.newest.change:
         return f" It waits for an earlier change: {change}."
     return " It catches up with the meta group."
 
 
-def _awaited(survey: HealthSurvey) -> str:
-    """A change of members waits for every node that is to join a group, so any silent member can hold it up."""
-    silent = [node.identifier for node in survey.silent if survey.state_of(node.identifier) != "leaving"]
+def _replaced_by(survey: HealthSurvey, node: NodeId) -> list[NodeId]:
+    return sorted(old for old, new in survey.newest.successors.items() if new == node)
+
+
+def _awaited(survey: HealthSurvey, changing: NodeId) -> str:
+    """A change of members waits for every node that is to join a group, so a silent member can hold it up.
+
+    The exceptions are the members that leave, and those that the `changing` node replaces.
+    """
+    silent = [
+        node
+        for node in survey.silent
+        if survey.state_of(node.identifier) != "leaving" and node.identifier not in _replaced_by(survey, changing)
+    ]
     if not silent:
         return ""
-    verb = "does" if len(silent) == 1 else "do"
-    return f" The change may wait for {survey.addresses_of(silent)}, which {verb} not respond."
+    names = survey.addresses_of(node.identifier for node in silent)
+    verb = "does" if len({node.meta_address for node in silent}) == 1 else "do"
+    return f" The change may wait for {names}, which {verb} not respond: see 'node_silent'."
 
 
 # -- processes beside a node

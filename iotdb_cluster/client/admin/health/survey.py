@@ -109,9 +109,39 @@ class HealthSurvey:
         return next((report.silent_ms for report in self.reports.values() if report.silent_ms), {}).get(node)
 
     def addresses_of(self, nodes: Iterable[NodeId]) -> str:
-        """The meta addresses of these nodes, for a message."""
-        known = {member.identifier: address_text(member.meta_address) for member in self.members}
-        return ", ".join(known.get(node, f"node {node}") for node in nodes)
+        """The meta addresses of these nodes, for a message.
+
+        A node and its successor may share an address. That address is listed once if both are meant, and otherwise
+        with the identifier of the one that is.
+        """
+        meant = list(nodes)
+        by_identifier = {member.identifier: member for member in self.members}
+
+        def name_of(node: NodeId) -> str:
+            if (member := by_identifier.get(node)) is None:
+                return f"node {node}"
+            is_ambiguous = any(other.identifier not in meant for other in self.others_at(member))
+            return address_text(member.meta_address) + (f" (node {node})" if is_ambiguous else "")
+
+        return ", ".join(dict.fromkeys(map(name_of, meant)))
+
+    def others_at(self, member: Node) -> list[Node]:
+        """The other members with the address of this one. At most one of them all can run."""
+        return [other for other in self.members if other != member and other.meta_address == member.meta_address]
+
+    def startable(self, nodes: Iterable[NodeId]) -> list[NodeId]:
+        """Those of these members that do not respond, except the ones whose address another member has taken over."""
+        wanted = set(nodes)
+        return [
+            member.identifier
+            for member in self.silent
+            if member.identifier in wanted
+            and not any(other.identifier in self.reports for other in self.others_at(member))
+        ]
+
+    def was_removed(self, node: NodeId) -> bool:
+        """True if a member remembers this node, and knows that the cluster has removed it."""
+        return any(removed.identifier == node for report in self.reports.values() for removed in report.removed_members)
 
     @cached_property
     def groups(self) -> dict[NodeId | None, GroupSurvey]:
