@@ -530,6 +530,8 @@ struct QueryAnswer {
   3: optional list<string> types
   /** if `answer` is an error that has a kind, such as 103 for the time limit of queries */
   4: optional i32 errorKind
+  /** up to 10 pairs of a path after FROM and a selected path, where one of the two matches no series at all */
+  5: optional list<list<string>> unmatched
 }
 
 /** Rows of many devices by column, with typed values. Rows of one device keep their order within a block only. */

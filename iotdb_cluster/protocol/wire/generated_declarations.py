@@ -5,7 +5,7 @@
 
 from typing import Any
 
-CHECKSUM = 163626860
+CHECKSUM = 2294695008
 
 STRUCTS: dict[str, Any] = {
     'Node': ((1, 'ip', 11, True, None), (2, 'metaPort', 8, True, None), (3, 'nodeIdentifier', 8, True, None), (4, 'dataPort', 8, True, None)),
@@ -84,7 +84,7 @@ STRUCTS: dict[str, Any] = {
     'HandOverCondition': ((1, 'meta_applied', 10, True, None), (2, 'only_asks', 2, True, None)),
     'CheckLogRequest': ((1, 'heartbeat', 'HeartBeatRequest', True, None), (2, 'follower', 8, True, None), (3, 'history', ('binary',), True, None), (4, 'forgotten', 10, True, None), (5, 'has_diverged', 2, True, None)),
     'CommittedHistory': ((1, 'history', ('binary',), True, None), (2, 'commit_index', 10, True, None)),
-    'QueryAnswer': ((1, 'answer', 'TSExecuteStatementResp', True, None), (2, 'isAll', 2, True, None), (3, 'types', ('list', 11), False, None), (4, 'errorKind', 8, False, None)),
+    'QueryAnswer': ((1, 'answer', 'TSExecuteStatementResp', True, None), (2, 'isAll', 2, True, None), (3, 'types', ('list', 11), False, None), (4, 'errorKind', 8, False, None), (5, 'unmatched', ('list', ('list', 11)), False, None)),
     'InsertBlocksRequest': ((1, 'sessionId', 10, True, None), (2, 'blocks', ('list', ('binary',)), True, None), (3, 'tagKeysVersion', 10, False, None)),
     'InsertBlocksAnswer': ((1, 'status', 'TSStatus', True, None), (2, 'refused', ('list', 'RefusedRows'), True, None), (3, 'hasOtherTagKeys', 2, False, None)),
     'PathKeys': ((1, 'path', 11, True, None), (2, 'keys', ('list', 11), True, None)),

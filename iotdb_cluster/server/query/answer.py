@@ -31,6 +31,8 @@ class Answer:
     on_close: Callable[[], None] | None = None
     warnings: Sequence[str] = ()
     """What the user should know about the query. A later page may add to it."""
+    unmatched: Sequence[tuple[str, str]] = ()
+    """As `BoundQuery.unmatched`."""
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""

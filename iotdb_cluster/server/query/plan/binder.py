@@ -68,6 +68,7 @@ MAX_CELLS_OF_PARTS = 40 * MAX_MATCHES
 """The most devices times columns. Each device has a place for each column, also if it lacks the series."""
 _MOST_LISTED_PATTERNS = 16
 """Each pattern needs a listing of its own, whereas single series are found for all patterns at once."""
+_MOST_UNMATCHED = 10
 
 Part = TypeVar("Part", bound=Hashable)
 """A device, or the values of some tags."""
@@ -118,11 +119,21 @@ class Binder:
             query, rules = self._key
             check_matches(sum([len(catalog[each]) * uses for each, uses in self._shape.patterns.items()]))
             found = _QueryBinder(query, catalog, rules).bound()
+            if not all(catalog.values()):
+                found = replace(found, unmatched=_unmatched(query, catalog))
             characters = query.characters or sum(map(len, self.patterns))  # Some calls have paths, but no text.
             size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
                 self._cache.put(self._key, _KnownStatement(self._shape, catalog, found), size)
-        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self.times, warnings=found.warnings)
+        return BoundQuery(
+            self._query,
+            found.columns,
+            found.distinct,
+            found.scopes,
+            self.times,
+            warnings=found.warnings,
+            unmatched=found.unmatched,
+        )
 
 
 class _Shape(NamedTuple):
@@ -193,6 +204,19 @@ def _check(query: Query) -> None:
     if has_aggregate(query.where):
         raise ExpressionRefused("aggregate functions are not supported in WHERE clause")
     check_clauses(query)
+
+
+def _unmatched(query: Query, catalog: Catalog) -> tuple[tuple[str, str], ...]:
+    """Find the names of a query that are probably misspelt, each as a path after FROM and a selected path.
+
+    A name counts only if it matches nothing in any combination, because devices may well differ in their measurements.
+    """
+    names = paths_in(*[item.expression for item in query.items])
+    pairs = [(prefix, name) for name in names for prefix in query.prefixes]
+    matching = [pair for pair in pairs if catalog[series_path(*pair)]]
+    used_prefixes, used_names = {prefix for prefix, _ in matching}, {name for _, name in matching}
+    unmatched = [(prefix, name) for prefix, name in pairs if prefix not in used_prefixes or name not in used_names]
+    return tuple(unmatched[:_MOST_UNMATCHED])
 
 
 def _devices_of(query: Query, catalog: Catalog) -> list[str]:

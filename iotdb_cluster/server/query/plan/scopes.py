@@ -239,6 +239,8 @@ class BoundQuery:
     """For many devices: the scopes have only the samples of these classes."""
     warnings: tuple[str, ...] = ()
     """Where the query most likely means something else than its user thinks."""
+    unmatched: tuple[tuple[str, str], ...] = ()
+    """Paths after FROM, each with a selected path, where one of the two matches no series at all."""
 
     @property
     def series(self) -> list[KnownSeries]:

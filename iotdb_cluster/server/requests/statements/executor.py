@@ -264,7 +264,9 @@ class Statements:
                 answer = await into.answer(planner, bound, permissions)
         else:
             answer = planner.answer(bound)
-        return replace(answer, warnings=[*bound.warnings, *answer.warnings]) if bound.warnings else answer
+        if not bound.warnings and not bound.unmatched:
+            return answer
+        return replace(answer, warnings=[*bound.warnings, *answer.warnings], unmatched=bound.unmatched)
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
         """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""

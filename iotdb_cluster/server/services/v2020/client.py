@@ -333,6 +333,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             answer=first_reply(query_id, answer, pages),
             isAll=self._statements.queries.end_finished(session.id, query_id),
             types=[column.type_name for column in answer.columns] if has_logical_types else None,
+            unmatched=[list(paths) for paths in answer.unmatched] or None,
         )
 
     async def execute_update_statement(
