@@ -35,6 +35,7 @@ if TYPE_CHECKING:
         Warning,
     )
     from iotdb_cluster.client.session import Session
+    from iotdb_cluster.errors import DataWarning
 
 serve_old_paths()
 
@@ -51,6 +52,7 @@ __all__ = [
     "Connection",
     "Cursor",
     "DataError",
+    "DataWarning",
     "DatabaseError",
     "Error",
     "IntegrityError",
@@ -70,6 +72,6 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     if name in __all__:
-        module = "session" if name == "Session" else "dbapi"
-        return getattr(import_module(f"iotdb_cluster.client.{module}"), name)
+        module = {"Session": "client.session", "DataWarning": "errors"}.get(name, "client.dbapi")
+        return getattr(import_module(f"iotdb_cluster.{module}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -64,6 +64,13 @@ class ErrorKind(IntEnum):
     TOO_MANY_SERIES = 108
 
 
+class DataWarning(UserWarning):
+    """The category of the client's Python warnings: a call would lose or misplace rows, or a result lacks some.
+
+    A write issues it before it sends anything. So if a program turns the category into an error, nothing is written.
+    """
+
+
 class ClusterError(Exception):
     """Base class of all errors of this project."""
 
@@ -387,6 +394,10 @@ class RowsRefused(RequestError):
         super().__init__(f"{len(errors)} of {row_count} rows, the first is row {first}: {errors[first].message}")
         self.code = errors[first].code
         self.errors = errors
+
+
+class SessionInUse(RequestError):
+    """Another thread is in a call of the same `Session`. This call had no effect."""
 
 
 class RowsNotWritten(RequestError):

@@ -94,13 +94,9 @@ def logged_in(
 
 def _session_class(*, transfers: bool) -> "type[Session]":
     """Import the class only now, because commands without a login do not need numpy and Arrow."""
-    if transfers:
-        from iotdb_cluster.client.internal_session import TransferSession
+    from iotdb_cluster.client.internal_session import InternalSession, TransferSession
 
-        return TransferSession
-    from iotdb_cluster.client.session import Session
-
-    return Session
+    return TransferSession if transfers else InternalSession
 
 
 def warn_without_quorum(meta: Address) -> None:

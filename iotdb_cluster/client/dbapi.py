@@ -1,11 +1,12 @@
 """PEP 249 over a session. There are no transactions: a statement is durable when it returns."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Self
 
 from iotdb_cluster.client.calls.row_calls import Refused, check_all_written
 from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.dbapi_errors import (
     DatabaseError,
     DataError,
@@ -19,13 +20,14 @@ from iotdb_cluster.client.dbapi_errors import (
     Warning,
     translated,
 )
-from iotdb_cluster.client.encoding.literals import with_parameters
+from iotdb_cluster.client.dbapi_parameters import bind_parameters
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.tls import File
+from iotdb_cluster.types.schema import DataType
 
 BATCH_STATEMENTS = 1_000
 
@@ -46,7 +48,7 @@ DATETIME = TypeObject({"TIMESTAMP"})
 ROWID = TypeObject(())
 
 Description = tuple[str, str, None, None, None, None, bool]
-"""Label, type code (the name of a data type, or TIMESTAMP for the time, a number), and whether it can be None."""
+"""Label, type code (the name of a data type, which is INT64 for the time), and whether it can be None."""
 
 
 class Connection:
@@ -66,6 +68,7 @@ class Connection:
     def __init__(self, session: Session) -> None:
         with translated():
             self._session: Session | None = session.open()
+        self._warnings = WarningIssuer()
 
     @property
     def session(self) -> Session:
@@ -76,7 +79,7 @@ class Connection:
 
     def cursor(self) -> "Cursor":
         """A new cursor. Several cursors may be open, but only in one thread."""
-        return Cursor(self, self.session)
+        return Cursor(self, self.session, self._warnings)
 
     def commit(self) -> None:
         """Does nothing: a statement is durable when it returns."""
@@ -102,30 +105,31 @@ class Connection:
 class Cursor:
     """Runs statements and fetches rows. As a context manager it is closed at the end."""
 
-    def __init__(self, connection: Connection, session: Session) -> None:
+    def __init__(self, connection: Connection, session: Session, warnings: WarningIssuer | None = None) -> None:
         self.connection = connection
         self.arraysize = 1
         self.rowcount = -1
         """The number of rows that an INSERT wrote. -1 for all other statements."""
         self.description: list[Description] | None = None
         self._session = session
+        self._warnings = warnings or WarningIssuer()
         self._result: Result | None = None
-        self._rows: Iterator[tuple[Any, ...]] | None = None
         self._is_closed = False
 
     def execute(self, operation: str, parameters: Sequence[object] = ()) -> Self:
         """Run a statement. Each `?` in it is replaced by the literal for a parameter."""
         self._reset()
         with translated():
-            sql = with_parameters(operation, parameters, RULES[self._session.dialect])
+            (sql,), warning = self._statements_of(operation, [parameters])
             result = self._session.execute(sql)
+            self._keep_warning(warning)
         if result is None:
             self.rowcount = self._rows_of(operation)
             return self
-        self._result, self._rows = result, iter(result)
+        self._result = result
         columns = [(label, kind.name, True) for label, kind in zip(result.columns, result.types, strict=True)]
         if result.has_time:
-            columns.insert(0, (TIME, "TIMESTAMP", False))
+            columns.insert(0, (TIME, DataType.INT64.name, False))
         self.description = [(label, code, None, None, None, None, null_ok) for label, code, null_ok in columns]
         return self
 
@@ -136,13 +140,14 @@ class Cursor:
         """
         self._reset()
         with translated():
-            statements = [with_parameters(operation, each, RULES[self._session.dialect]) for each in seq_of_parameters]
+            statements, warning = self._statements_of(operation, seq_of_parameters)
             failed: Refused = {}
             for first in range(0, len(statements), BATCH_STATEMENTS):
                 try:
                     self._session.execute_batch(statements[first : first + BATCH_STATEMENTS])
                 except RowsRefused as refused:
                     failed |= {first + number: error for number, error in refused.errors.items()}
+            self._keep_warning(warning)
             check_all_written(failed, len(statements))
         self.rowcount = max(-1, len(statements) * self._rows_of(operation))
         return self
@@ -184,6 +189,24 @@ class Cursor:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _statements_of(self, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], str | None]:
+        """Fill in each set of parameters, and warn as `Session` does if an INSERT would lose or misplace rows.
+
+        Also returns these warnings for `Session.warning`.
+        """
+        session = self._session
+        statements, messages = bind_parameters(session, operation, sets)
+        if not messages:
+            return statements, None
+        session.warning = as_warning_lines(messages)
+        for message in messages:
+            self._warnings.issue(message)
+        return statements, session.warning
+
+    def _keep_warning(self, warning: str | None) -> None:
+        if warning is not None:
+            self._session.warning = "\n".join(filter(None, [warning, self._session.warning]))
+
     def _rows_of(self, operation: str) -> int:
         """The number of rows in an INSERT; -1 for other statements."""
         if first_words(operation)[0] != "INSERT":
@@ -193,13 +216,13 @@ class Cursor:
 
     def _open_rows(self) -> Iterator[tuple[Any, ...]]:
         self._check_open()
-        if self._rows is None:
+        if self._result is None:
             raise ProgrammingError("there are no rows: run a query first")
-        return self._rows
+        return iter(self._result)
 
     def _reset(self) -> None:
         self._check_open()
-        result, self._result, self._rows = self._result, None, None
+        result, self._result = self._result, None
         self.description, self.rowcount = None, -1
         if result is not None:
             result.close()

@@ -10,6 +10,7 @@ from iotdb_cluster.errors import (
     MalformedInput,
     OutcomeUnknown,
     RequestError,
+    SessionInUse,
     StatusCode,
     Unreachable,
     ValueRefused,
@@ -97,7 +98,7 @@ def _kind_of(error: ClusterError) -> type[Error]:
             return InternalError
         case OutcomeUnknown() | Unreachable():
             return OperationalError
-        case CommandRefused():
+        case CommandRefused() | SessionInUse():
             return InterfaceError
         case RequestError():
             return _BY_CODE.get(error.code, OperationalError)

@@ -1,9 +1,7 @@
-"""The session of the product's own clients: the gateway, the PostgreSQL port, the MQTT subscriber and pipes."""
+"""The session of the product's own clients: the commands, the gateway, the PostgreSQL port, MQTT and pipes."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-
-import structlog
 
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.connections.failover import Failover
@@ -13,8 +11,6 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
 from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, ONLY_WRITES, REPORTS_REFUSALS
-
-log = structlog.get_logger()
 
 Route = Failover[Login]
 """The connection to a node. If that node cannot be reached, it leads to one of the session's other nodes."""
@@ -26,8 +22,12 @@ class InternalSession(Session):
     """A session with the login options and calls that users' programs do not get.
 
     Each public method of `Session` must keep working in all later releases. So a new internal call belongs here.
+
+    It issues no `DataWarning`, suggests no names, and neither refuses late times nor checks for other threads. The
+    programs that use it check their input by the rules of their own protocols, and a restore must write any time.
     """
 
+    _is_for_users = False
     _forwarded = _NOT_FORWARDED
 
     # -- login ---------------------------------------------------------------------------------------------------------
@@ -107,8 +107,10 @@ class InternalSession(Session):
                 check_answer=lambda answer: None,
             )
         except RequestError as error:
-            # Nodes before 0.4.0 lack this method.
-            log.debug("refusal_not_reported", reason=error.message)
+            # Nodes before 0.4.0 lack this method. Most commands never log, and start faster without structlog.
+            import structlog
+
+            structlog.get_logger().debug("refusal_not_reported", reason=error.message)
 
 
 class TransferSession(InternalSession):

@@ -4,9 +4,10 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, tzinfo
+from datetime import UTC, date, tzinfo
 from functools import lru_cache
 from importlib import import_module
+from operator import length_hint
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Self
 
@@ -15,6 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.client.connections.logins import Login
+from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check, had_no_effect, typed
 from iotdb_cluster.client.encoding.pages import AS_BYTES, Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
@@ -25,10 +27,14 @@ from iotdb_cluster.errors import (
     OutcomeUnknown,
     RemoteError,
     RequestError,
+    ValueRefused,
 )
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
+from iotdb_cluster.types.dates.datetimes import date_text
+from iotdb_cluster.types.dialect import SqlDialect
+from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.zone_rules import is_utc
@@ -56,8 +62,36 @@ class QueryHandle:
     """Gets the message of each later page, which may have new warnings."""
 
 
+class _BegunPage:
+    """A page that iteration hands out row by row. Another reader can take over the rows that are left."""
+
+    def __init__(self, page: Page, *, has_time: bool) -> None:
+        self._page = page
+        columns = [column.to_list() for column in page.columns]
+        if has_time:
+            columns.insert(0, page.times.tolist())
+        self._first_column = columns[0] if columns else []
+        # This iterator knows how far the rows have come, so no row needs to be counted.
+        self._position = iter(self._first_column)
+        self.rows = zip(self._position, *columns[1:], strict=False)
+
+    @property
+    def left(self) -> int:
+        """The number of rows that were not handed out yet."""
+        return length_hint(self._position)
+
+    def take_rest(self) -> Page:
+        """Return the rows that are left, and end `rows`."""
+        rest = self._page.rows_from(len(self._page) - self.left)
+        self._first_column.clear()
+        return rest
+
+
 class Result:
-    """The rows of one query; read once, from the first to the last. A context manager, for one thread at a time.
+    """The rows of one query, which are read once from the first to the last. A context manager.
+
+    The ways of reading may be mixed: each continues with the row after the last one that was returned. A result shares
+    the connection of its session, so only one thread may use them at a time.
 
     `columns` are the labels without the time, with the `types` in the same order; a label may occur twice. Iteration
     gives rows: tuples with a value for each column, or None. If `has_time` is True, the first value is the
@@ -80,6 +114,9 @@ class Result:
         zone: tzinfo = UTC,
         *,
         repeatable: bool = True,
+        dialect: str = SqlDialect.V2020,
+        turn: Turn = UNCHECKED,
+        warn: Callable[[str], None] | None = None,
     ) -> None:
         self.statement = statement
         self.zone = zone
@@ -95,7 +132,15 @@ class Result:
         """
         self._may_run_again = repeatable
         self._is_over = False
+        self._was_cut_off = False
+        """True if `close` has ended the query before its last page was fetched."""
         self._pages: Iterator[Page] | None = None
+        self._begun: _BegunPage | None = None
+        self._rows_fetched = 0
+        self._failure: BaseException | None = None
+        self._turn = turn
+        self._warn = warn
+        self._dialect = dialect
         self._begin(ask())
 
     def _begin(self, opened: QueryHandle) -> None:
@@ -118,22 +163,43 @@ class Result:
         self._is_aligned = answer.nonAlignQueryDataSet is None
 
     def pages(self) -> Iterator[Page]:
-        """The rows in pages that are never empty. The next page is requested before this one is returned."""
-        if self._pages is None:
-            self._pages = self._counted(self._all_pages())
-        return self._pages
+        """Yield the remaining rows in pages that are never empty. The next page is requested in the meantime."""
+        while (page := self._next_page()) is not None:
+            yield page
 
     def __iter__(self) -> Iterator[tuple[Any, ...]]:
-        for page in self.pages():
-            columns = [column.to_list() for column in page.columns]
-            if self.has_time:
-                columns.insert(0, page.times.tolist())
-            yield from zip(*columns, strict=True)
+        while True:
+            if self._begun is None or not self._begun.left:
+                page = self._next_page()
+                if page is None:
+                    return
+                self._begun = _BegunPage(page, has_time=self.has_time)
+            yield from self._begun.rows
 
     def read(self) -> Page:
-        """All remaining rows. If the node fails before any row was returned, the query runs again on the next one."""
-        if self._pages is not None:
-            return joined(list(self._pages), self.types)
+        """Return all remaining rows. Issues a `DataWarning` if an earlier reader took them all, or `close` did.
+
+        If the node fails before any row was returned, the query runs again on the next one.
+        """
+        with self._turn:
+            self._check_unbroken()
+            if self._was_cut_off and self._warn is not None:
+                self._warn("this result was closed before its end, so rows are missing. Read it before you close it")
+            rows_before = self._rows_fetched
+            try:
+                pages = self._read_untouched() if self._pages is None else list(self.pages())
+            except BaseException as error:
+                self._failure = error
+                raise
+        if rows_before and not pages and not self._was_cut_off and self._warn is not None:
+            self._warn(
+                f"this result was read before, so none of its {rows_before:,} {plural(rows_before, 'row')} is left. "
+                "Keep the first DataFrame or table in a variable, or run the query again"
+            )
+        return joined(pages, self.types)
+
+    def _read_untouched(self) -> list[Page]:
+        """Fetch all pages of a result of which no row was returned yet, so that the query may still run again."""
         while True:
             begun_s = monotonic()
             try:
@@ -146,10 +212,42 @@ class Result:
                     raise
                 self._may_run_again = False
                 self._is_over = False
+                self._was_cut_off = False
                 self._begin(self._ask())
             else:
                 self._pages = iter(())
-                return joined(pages, self.types)
+                self._rows_fetched = sum(map(len, pages))
+                return pages
+
+    def _next_page(self) -> Page | None:
+        """Return the rest of the page that iteration has begun, or else the next page. None at the end."""
+        with self._turn:
+            self._check_unbroken()
+            begun, self._begun = self._begun, None
+            if begun is not None and begun.left:
+                return begun.take_rest()
+            if self._pages is None:
+                self._pages = self._all_pages()
+            try:
+                page = next(self._pages, None)
+                if page is not None:
+                    self._rows_fetched += len(page)
+                    if self.on_rows is not None:
+                        self.on_rows(self._rows_fetched)
+            except BaseException as error:
+                self._failure = error
+                raise
+            return page
+
+    def _check_unbroken(self) -> None:
+        """Refuse to go on after a read that failed. It has lost pages, which another reader would skip in silence."""
+        if isinstance(self._failure, RequestError):
+            raise self._failure
+        if self._failure is not None:
+            raise RequestError(
+                f"an earlier read of this result ended with {type(self._failure).__name__}, so rows are missing: "
+                "run the query again"
+            )
 
     @property
     def schema(self) -> pa.Schema:
@@ -163,21 +261,26 @@ class Result:
         ]
         return pa.schema([pa.field(TIME, self._time, nullable=False), *fields] if self.has_time else fields)
 
-    def to_arrow(self) -> pa.Table:
-        """All rows as an Arrow table."""
-        return self._as_arrow(self.read())
+    def to_arrow(self, *, dates: bool = False) -> pa.Table:
+        """Return all remaining rows as an Arrow table.
+
+        With `dates`, a DATE is a date instead of a number such as 20250131. TIMESTAMP series, and aggregates of times
+        under any alias, are then timestamps in the session's zone.
+        """
+        table = self._as_arrow(self.read())
+        return self._with_dates(table) if dates else table
 
     def tables(self) -> Iterator[pa.Table]:
         """The rows as they come, page by page, as Arrow tables."""
         return map(self._as_arrow, self.pages())
 
-    def to_pandas(self) -> "DataFrame":
-        """All rows as a DataFrame, times as its index; needs pandas.
+    def to_pandas(self, *, dates: bool = False) -> "DataFrame":
+        """Return all remaining rows as a DataFrame that has the times as its index. This needs pandas.
 
-        Integers beside gaps are floats, or `Int64` if a float would round them.
+        Integers beside gaps are floats, or `Int64` if a float would round them. `dates` is as for `to_arrow`.
         """
         pandas = import_optional("pandas")
-        table = self.to_arrow()
+        table = self.to_arrow(dates=dates)
         frame = table.to_pandas()
         for place, column in enumerate(table.columns):
             if column.null_count and _has_large_integers(column):
@@ -191,13 +294,16 @@ class Result:
         """Close the query on the node; a second call does nothing."""
         if self._is_over:
             return
-        self._is_over = True
-        opened = self._opened
-        if opened.first.isAll:
-            return
-        request = structs.TSCloseOperationReq(sessionId=opened.login.session_id, queryId=opened.first.answer.queryId)
-        with suppress(ClusterError):
-            opened.login.client.call("closeOperation", (request,), opened.timeout_ms)
+        with self._turn:
+            self._is_over = True
+            self._was_cut_off = True
+            opened = self._opened
+            if opened.first.isAll:
+                return
+            query_id = opened.first.answer.queryId
+            request = structs.TSCloseOperationReq(sessionId=opened.login.session_id, queryId=query_id)
+            with suppress(ClusterError):
+                opened.login.client.call("closeOperation", (request,), opened.timeout_ms)
 
     def __enter__(self) -> Self:
         return self
@@ -210,13 +316,20 @@ class Result:
         """Arrow's type for the times. It is made on demand: pyarrow then imports pandas, which takes half a second."""
         return _arrow_time(self.zone, self.precision)
 
-    def _counted(self, pages: Iterator[Page]) -> Iterator[Page]:
-        rows = 0
-        for page in pages:
-            rows += len(page)
-            if self.on_rows is not None:
-                self.on_rows(rows)
-            yield page
+    def _with_dates(self, table: pa.Table) -> pa.Table:
+        from iotdb_cluster.client.statement_trees import labels_of_times
+
+        of_times = labels_of_times(self.statement, self._dialect, self.columns)
+        for place, (label, type_name) in enumerate(zip(self.columns, self.type_names, strict=True), int(self.has_time)):
+            column = table.column(place)
+            if type_name == LogicalType.DATE.name:
+                column = _as_dates(label, column)
+            elif type_name == LogicalType.TIMESTAMP.name or (label in of_times and column.type == pa.int64()):
+                column = column.cast(self._time)
+            else:
+                continue
+            table = table.set_column(place, table.field(place).with_type(column.type), column)
+        return table
 
     def _as_arrow(self, page: Page) -> pa.Table:
         kinds = map(self._arrow_type, self.columns, self.types)
@@ -310,6 +423,20 @@ def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
             text.encode("utf-8", "surrogateescape") if isinstance(text, str) else text for text in column.to_list()
         ]
         return pa.array(texts, pa.binary())
+
+
+def _as_dates(label: str, numbers: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Convert the numbers of a DATE column, such as 20250131. Raises `ValueRefused` for one that is no date."""
+    distinct = numbers.drop_null().unique()
+    days = []
+    for number in distinct.to_pylist():
+        try:
+            days.append(date.fromisoformat(date_text(number)))
+        except ValueError:
+            raise ValueRefused(
+                f"{label} has the number {number}, which is no date: read it without dates=True"
+            ) from None
+    return pa.array(days, pa.date32()).take(pc.index_in(numbers, distinct))
 
 
 def _has_large_integers(column: pa.ChunkedArray) -> bool:

@@ -5,11 +5,10 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, tzinfo
-from functools import partial
-from typing import TYPE_CHECKING, Any, Self, overload
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
 import numpy as np
-import pyarrow as pa
 from numpy.typing import ArrayLike
 
 from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
@@ -19,17 +18,29 @@ from iotdb_cluster.client.calls.sql_calls import SqlCalls
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.failover import Address, parse_addresses
 from iotdb_cluster.client.connections.logins import Account, Login, Logins
+from iotdb_cluster.client.connections.one_thread import UNCHECKED, OneThreadAtATime
 from iotdb_cluster.client.connections.statuses import check, check_tablet
+from iotdb_cluster.client.data_warnings import WarningIssuer, as_warning_lines
 from iotdb_cluster.client.encoding.local_time import local_time_zone
-from iotdb_cluster.client.encoding.values import packed_column, text_of, time_of, type_of
+from iotdb_cluster.client.encoding.values import text_of, time_of, type_of
 from iotdb_cluster.client.result import QueryHandle, Result
-from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, times_of
-from iotdb_cluster.client.tables.blocks import blocks_of
+from iotdb_cluster.client.tables.arrow import Table, is_table
+from iotdb_cluster.client.tables.blocks import TableRows, read_table, read_tablet
+from iotdb_cluster.client.tables.missing_values import is_missing
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
-from iotdb_cluster.errors import WARNING, RemoteError, RowsRefused, ValueRefused
+from iotdb_cluster.client.tables.typed_columns import TypedColumns, read_typed_columns
+from iotdb_cluster.client.tables.write_checks import (
+    CheckedRows,
+    check_single_rows,
+    may_be_misplaced,
+    warning_about_deletion,
+    warnings_about,
+)
+from iotdb_cluster.errors import WARNING, DataWarning, RemoteError, RowsRefused, StatusError, ValueRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.columns.device_pages import Devices
+from iotdb_cluster.storage.columns.values import PACKED_TIME
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
@@ -44,9 +55,6 @@ if TYPE_CHECKING:
 
 FETCH_ROWS = 10_000
 
-_DEVICE = "\0device"
-"""The column of devices that `insert_tablet` adds to a table. No measurement has this name."""
-
 READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 """Statements that begin with these words are queries."""
 
@@ -54,6 +62,9 @@ _SESSION_SETTINGS = frozenset({("SET", "TIME_ZONE"), ("SET", "CONSISTENCY")})
 
 MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
+
+_NO_MATCH = "matches no time series"
+"""The words with which the 2020 dialect refuses a path without a match. That error has no code of its own."""
 
 _FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)\s*(\w*)", re.DOTALL)
 
@@ -64,6 +75,8 @@ session's."""
 Row = tuple[str, Time, Sequence[str], Sequence[object]]
 """Device, time, measurements, and a value or None for each of them."""
 
+_Method = TypeVar("_Method", bound=Callable[..., Any])
+
 
 @dataclass(frozen=True, slots=True)
 class ServerProperties:
@@ -72,6 +85,17 @@ class ServerProperties:
     version: str
     time_aggregations: tuple[str, ...]
     timestamp_precision: str
+
+
+def _takes_turn(method: _Method) -> _Method:
+    """Make a method of `Session` raise `SessionInUse` while another thread is in a call of that session."""
+
+    @wraps(method)
+    def guarded(self: "Session", *arguments: Any, **options: Any) -> Any:
+        with self._turn:
+            return method(self, *arguments, **options)
+
+    return cast(_Method, guarded)
 
 
 class Session:
@@ -93,10 +117,16 @@ class Session:
       the system's authorities. `cert_file` and `key_file` are a client certificate. Without any of these, the variables
       `IOTDB_CA_FILE`, `IOTDB_CERT_FILE` and `IOTDB_KEY_FILE` count, unless `tls=False`.
 
+    A write that would lose or misplace rows first issues a `DataWarning`, and sets `warning`. To refuse such writes,
+    call `warnings.simplefilter("error", DataWarning)`. docs/clients.md lists the cases.
+
+    A call that overlaps another thread's call raises `SessionInUse`; only `cancel`, `drop` and `close` may overlap.
+
     All errors are `RequestError`s with the `code` of the interface.
     """
 
     _limits_only_silence = False
+    _is_for_users = True
 
     def __init__(
         self,
@@ -127,13 +157,20 @@ class Session:
         )
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self.warning: str | None = None
-        """The warnings of the node, if any, about the last statement or batch: a line for each."""
+        """The warnings about the last statement, batch or write, if any: a line for each."""
+        self._suggested: str | None = None
+        """The lines of `warning` about the names of the last query. They stay if a later page has other warnings."""
+        self._unmatched: Sequence[Sequence[str]] = ()
+        """The names of the last query that match no series, as the node has reported them."""
+        self._warnings = WarningIssuer()
+        self._turn = OneThreadAtATime() if self._is_for_users else UNCHECKED
         self._sql = SqlCalls(self._logins, timeout_ms)
-        self._devices = DeviceCalls(self._logins)
+        self._devices = DeviceCalls(self._logins, self._turn)
         self._repeatable = repeatable
 
     # -- login ---------------------------------------------------------------------------------------------------------
 
+    @_takes_turn
     def open(self, *, within_ms: int | None = None) -> Self:
         """Log in now instead of with the first call; raises `StatusError` (600) for a wrong name or password.
 
@@ -226,23 +263,35 @@ class Session:
 
     # -- data ----------------------------------------------------------------------------------------------------------
 
+    @_takes_turn
     def insert_row(self, device: str, time: Time, measurements: Sequence[str], values: Sequence[object]) -> None:
-        """Write values (bool, int, float, str) at one time. None means that a measurement has no value."""
+        """Write values (bool, int, float, str) at one time. None, `pandas.NA` and masked values are gaps."""
         names, texts = _row(measurements, values)
-        at = time_of(time, self._zone, self.precision)
+        zone, precision = self._zone, self.precision
+        at = time_of(time, zone, precision)
+        if may_be_misplaced(time, at, zone, precision):
+            self._check(lambda: check_single_rows([device], [time], lambda _: (), zone, precision), is_atomic=True)
+        else:
+            self._warn()
         request = _request(structs.TSInsertReq, deviceId=device, measurements=names, values=texts, timestamp=at)
         self._call("insert", request, device=device)
 
+    @_takes_turn
     def insert_rows(self, rows: Sequence[Row]) -> None:
         """Write rows of any devices. Raises `RowsRefused` with the rows that were not written."""
         if not rows:
+            self._warn()
             return
-        zone, precision = self._zone, self.precision
-        texts = [
-            TextRow(device, time_of(time, zone, precision), *_row(names, values))
-            for device, time, names, values in rows
-        ]
-        check_all_written(self._rows.insert_rows(texts), len(rows))
+        cells = [_row(names, values) for _, _, names, values in rows]
+        devices, given = [device for device, *_ in rows], [time for _, time, *_ in rows]
+        checked = check_single_rows(
+            devices, given, lambda row: zip(*cells[row], strict=True), self._zone, self.precision
+        )
+        refused = self._check(lambda: checked)
+        times = checked.times.values.tolist()
+        sent = [row for row in range(len(rows)) if row not in refused]
+        errors = self._rows.insert_rows([TextRow(devices[row], times[row], *cells[row]) for row in sent])
+        check_all_written(refused | {sent[place]: error for place, error in errors.items()}, len(rows))
 
     @overload
     def insert_tablet(
@@ -259,6 +308,7 @@ class Session:
         self, device: str, table: Table, /, *, time: str | None = None, rows_max: int | None = None
     ) -> int: ...
 
+    @_takes_turn
     def insert_tablet(
         self,
         device: str,
@@ -273,60 +323,46 @@ class Session:
         """Write many rows of one device from columns or a table. Returns the number of points.
 
         With columns: `times` are numbers or timestamps. Each of `measurements` has a type, which must be that of its
-        series, and a value for each time.
+        series, and a value for each time. Masked values, nulls, None, and `NA` or NaN in pandas are gaps. Columns with
+        gaps are written as a table is, so their numbers are converted if they fit their series.
 
         With a table: `time` names the column of times. Without it, this is the column `Time` or `time`, or the index of
         a DataFrame. Times are timestamps or such numbers. All other columns are measurements. Nulls are gaps, and so is
-        NaN in a DataFrame. Parts, conversions and errors are those of `insert_table`.
+        NaN in a DataFrame. A pandas Series is one measurement with the name of that Series. Parts, conversions and
+        errors are those of `insert_table`.
 
         Unknown series are created with these types if the cluster allows it. Raises `ValueRefused` for other input.
         """
         if data_types is None and times is None and columns is None:
-            arrow = arrow_table(measurements, time)
-            devices = pa.DictionaryArray.from_arrays(np.zeros(len(arrow), np.int8), [device])
-            arrow = arrow.append_column(_DEVICE, devices)
-            return self.insert_table(arrow, device=_DEVICE, time=time, rows_max=rows_max)
+            return self._insert_table(read_tablet(device, measurements, time, self._zone, self.precision), rows_max)
         if data_types is None or times is None or columns is None:
             raise ValueRefused("a tablet of columns takes measurements, data_types, times and columns")
         if time is not None or is_table(measurements):
             raise ValueRefused("a table brings its own types, times and columns: give it alone, or with time=")
-        return self._insert_columns(device, measurements, data_types, times, columns)
+        typed = read_typed_columns(device, measurements, data_types, times, columns, self._zone, self.precision)
+        if typed.has_gaps:
+            return self._insert_table(typed.as_table(), is_atomic=True)
+        return self._insert_typed(typed)
 
-    def _insert_columns(
-        self,
-        device: str,
-        measurements: Sequence[str],
-        data_types: Sequence[DataType | str],
-        times: ArrayLike,
-        columns: Sequence[ArrayLike | Sequence[str]],
-    ) -> int:
-        kinds = [type_of(data_type) for data_type in data_types]
-        if not len(measurements) == len(kinds) == len(columns):
-            raise ValueRefused(f"{len(measurements)} measurements, {len(kinds)} types and {len(columns)} columns")
-        # Arrow converts everything but integers in another byte order.
-        if not isinstance(times, np.ndarray) or times.dtype.kind not in "iu":
-            times = times_of("times", times, self._zone, self.precision)
-        timestamps = packed_column("times", DataType.INT64, times)
-        size = len(timestamps) // 8
-        for name, column in zip(measurements, columns, strict=True):
-            if len(column) != size:  # type: ignore[arg-type]
-                raise ValueRefused(f"{name} has {len(column)} values for {size} times")  # type: ignore[arg-type]
+    def _insert_typed(self, typed: TypedColumns) -> int:
+        size = len(typed.times.values)
         if size == 0:
+            self._warn()
             return 0
-        values = b"".join(map(packed_column, measurements, kinds, columns))
-
         request = _request(
             structs.TSBatchInsertionReq,
-            deviceId=device,
-            measurements=measurements,
-            values=values,
-            timestamps=timestamps,
-            types=list(map(int, kinds)),
+            deviceId=typed.device,
+            measurements=typed.measurements,
+            values=typed.packed_values(),
+            timestamps=typed.times.values.astype(PACKED_TIME).tobytes(),
+            types=list(map(int, typed.kinds)),
             size=size,
         )
-        self._call("insertBatch", request, device=device, check_answer=check_tablet)
-        return size * len(columns)
+        self._check(typed.checked, is_atomic=True)
+        self._call("insertBatch", request, device=typed.device, check_answer=check_tablet)
+        return size * len(typed.kinds)
 
+    @_takes_turn
     def insert_table(
         self,
         table: Table,
@@ -347,9 +383,22 @@ class Session:
         columns if the cluster allows it. Raises `ValueRefused` for columns that can't be written, and `RowsRefused` at
         the end if some rows were not written; the others are.
         """
-        refused: Refused = {}
-        points = done = 0
-        for part in blocks_of(table, device, prefix, time, self._zone, self.precision, rows_max):
+        rows = read_table(table, device, prefix, time, self._zone, self.precision)
+        return self._insert_table(rows, rows_max, on_progress)
+
+    def _insert_table(
+        self,
+        rows: TableRows,
+        rows_max: int | None = None,
+        on_progress: Callable[[int], None] | None = None,
+        *,
+        is_atomic: bool = False,
+    ) -> int:
+        if rows_max is not None and rows_max < 1:
+            raise ValueRefused(f"rows_max is at least 1, not {rows_max}")
+        refused = self._check(rows.checked, rows.warning, is_atomic=is_atomic)
+        points, done = 0, len(refused)
+        for part in rows.blocks(rows_max, left_out=list(refused)):
             refused |= self._rows.insert_blocks([part])
             points += part.points
             done += part.block.rows
@@ -358,6 +407,7 @@ class Session:
         check_all_written(refused, done)
         return points
 
+    @_takes_turn
     def insert_columns(
         self, groups: Sequence[DeviceColumns] | MixedRows, *, tag_keys_version: int | None = None
     ) -> None:
@@ -370,18 +420,59 @@ class Session:
         Unless a node confirms that version, it writes nothing, and `TagKeysChanged` is raised.
         """
         if not len(groups):
+            self._warn()
             return
         rows = groups if isinstance(groups, MixedRows) else rows_of_columns(groups)
+        refused = self._check(rows.checked)
+        if refused or not rows.shapes.widths.all():
+            is_sent = rows.shapes.widths[rows.shape_of] > 0
+            is_sent[list(refused)] = False
+            sent = np.flatnonzero(is_sent)
+            errors = self._insert_mixed(rows.take(sent), tag_keys_version)
+            refused |= {int(sent[place]): error for place, error in errors.items()}
+        else:
+            refused = self._insert_mixed(rows, tag_keys_version)
+        check_all_written(refused, len(rows))
+
+    def _insert_mixed(self, rows: MixedRows, tag_keys_version: int | None) -> Refused:
         refused: Refused = {}
         for parts in calls_of(rows):
             refused |= self._rows.insert_blocks(parts, tag_keys_version)
-        check_all_written(refused, len(rows))
+        return refused
 
+    @_takes_turn
     def delete_data(self, paths: Sequence[str] | str, time: Time) -> None:
         """Delete the points up to `time`, included, of all series that the paths or patterns match."""
         given = [paths] if isinstance(paths, str) else list(paths)
-        request = _request(structs.TSDeleteDataReq, paths=given, timestamp=time_of(time, self._zone, self.precision))
-        self._call("deleteData", request)
+        last = time_of(time, self._zone, self.precision)
+        self._warn(None if isinstance(time, datetime) else warning_about_deletion(last, self.precision))
+        self._call("deleteData", _request(structs.TSDeleteDataReq, paths=given, timestamp=last))
+
+    def _check(
+        self, describe: Callable[[], CheckedRows], warning: str | None = None, *, is_atomic: bool = False
+    ) -> Refused:
+        """Warn of the rows that a write would lose or misplace, and return the rows that must not be sent.
+
+        Those are the rows after the year 2286, in the current dialect. Raises `ValueRefused` if all rows are such, or
+        if any is and the write `is_atomic`.
+        """
+        if not self._is_for_users:
+            return {}
+        self.warning = None
+        rows, precision = describe(), self.precision
+        times = rows.times.values
+        late = np.flatnonzero(times > precision.latest).tolist() if self.todays_sql else []
+        if late and (is_atomic or len(late) == len(times)):
+            raise precision.refusal(int(times[late[0]]))
+        self._warn(warning, *warnings_about(rows, self._zone, precision, refuses_late_times=self.todays_sql))
+        return {row: precision.refusal(int(times[row])) for row in late}
+
+    def _warn(self, *messages: str | None) -> None:
+        """Replace `warning` by the messages that are not None, and issue each as a `DataWarning`."""
+        if self._is_for_users:
+            self.warning = as_warning_lines(filter(None, messages))
+            for message in filter(None, messages):
+                self._warnings.issue(message)
 
     # -- many devices --------------------------------------------------------------------------------------------------
 
@@ -431,10 +522,53 @@ class Session:
 
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
+        with self._turn:
+            return self._query(sql, fetch_size)
+
+    def _query(self, sql: str, fetch_size: int) -> Result:
         repeatable = MAY_WRITE.search(sql) is None
         ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
-        return Result(sql, fetch_size, ask, self._zone, repeatable=repeatable)
+        try:
+            result = self._result(sql, fetch_size, ask, repeatable=repeatable)
+        except StatusError as error:
+            if self._is_for_users and _NO_MATCH in error.message:
+                from iotdb_cluster.client.statement_trees import selected_paths
 
+                error.message = "\n".join([error.message, *self._suggestions(selected_paths(sql, self.dialect))])
+                error.args = (error.message,)
+            raise
+        if self._is_for_users and self._unmatched:
+            self._warn_of_unmatched(result)
+        return result
+
+    def _warn_of_unmatched(self, result: Result) -> None:
+        suggestions = self._suggestions(self._unmatched)
+        self._suggested = as_warning_lines(suggestions)
+        self.warning = "\n".join(filter(None, [self.warning, self._suggested])) or None
+        try:
+            for message in suggestions:
+                self._warnings.issue(message)
+        except DataWarning:
+            result.close()
+            raise
+
+    def _suggestions(self, paths: Sequence[Sequence[str]]) -> list[str]:
+        """Return a hint for each path without a match. A path is the one after FROM, and the selected one."""
+        from iotdb_cluster.client.suggestions import NameLookup
+
+        def query(sql: str) -> Result:
+            # Unlike `self.query`, this leaves `warning` as it is.
+            return Result(sql, FETCH_ROWS, partial(self._sql.start, sql, FETCH_ROWS, is_query=True, repeatable=True))
+
+        return NameLookup(query, self.dialect).hints(paths)
+
+    def _result(self, sql: str, fetch_size: int, ask: Callable[[], QueryHandle], *, repeatable: bool) -> Result:
+        warn = self._warn if self._is_for_users else None
+        return Result(
+            sql, fetch_size, ask, self._zone, repeatable=repeatable, dialect=self.dialect, turn=self._turn, warn=warn
+        )
+
+    @_takes_turn
     def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
         """Run any statement. Returns the result of a query, and None for other statements.
 
@@ -447,8 +581,9 @@ class Session:
         if started.first.answer.columns is None:
             self._keep_settings([sql])
             return None
-        return Result(sql, fetch_size, lambda: started, self._zone, repeatable=False)
+        return self._result(sql, fetch_size, lambda: started, repeatable=False)
 
+    @_takes_turn
     def execute_batch(self, statements: Sequence[str]) -> None:
         """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
         self.warning = None
@@ -487,8 +622,9 @@ class Session:
 
     @dialect.setter
     def dialect(self, name: str | None) -> None:
-        self._account.dialect = _dialect_of(name)
-        self._logins.close()
+        with self._turn:
+            self._account.dialect = _dialect_of(name)
+            self._logins.close()
 
     @property
     def has_chosen_dialect(self) -> bool:
@@ -508,7 +644,10 @@ class Session:
     @property
     def precision(self) -> Precision:
         """The unit of the cluster's times: `ms`, `us` or `ns`. Logs in if the session has not yet."""
-        return self._logins.precision
+        if self._logins.knows_precision:
+            return self._logins.precision
+        with self._turn:
+            return self._logins.precision
 
     @property
     def _zone(self) -> tzinfo:
@@ -535,6 +674,7 @@ class Session:
 
         return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
 
+    @_takes_turn
     def report_job(self, status: JobStatus, *, within_ms: int | None = None) -> None:
         """Enter or renew a job in the cluster's list. `client.jobs.JobReporter` calls this at the right times.
 
@@ -546,12 +686,15 @@ class Session:
 
     def _start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
         self.warning = None
+        self._suggested = None
         started = self._sql.start(sql, fetch_size, is_query=is_query, repeatable=repeatable)
         self._note_warning(started.first.answer.status.statusType.message)
+        self._unmatched = started.first.unmatched or ()
         return replace(started, on_message=self._note_warning)
 
     def _note_warning(self, message: str | None) -> None:
-        self.warning = _warning_in(message) or self.warning
+        if warning := _warning_in(message):
+            self.warning = "\n".join(filter(None, [warning, self._suggested]))
 
     def _call(
         self,
@@ -571,7 +714,8 @@ class Session:
             check_answer(answer)
             return answer
 
-        return self._logins.failover_for(device).run(attempt, repeatable=self._repeatable)
+        with self._turn:
+            return self._logins.failover_for(device).run(attempt, repeatable=self._repeatable)
 
 
 def first_words(sql: str) -> tuple[str, str]:
@@ -616,7 +760,7 @@ def _row(measurements: Sequence[str], values: Sequence[object]) -> tuple[list[st
         raise ValueRefused(f"measurements: a list of names is needed, not the text {measurements!r}")
     if len(measurements) != len(values):
         raise ValueRefused(f"{len(measurements)} measurements and {len(values)} values")
-    pairs = [(name, text_of(value)) for name, value in zip(measurements, values, strict=True) if value is not None]
+    pairs = [(name, text_of(value)) for name, value in zip(measurements, values, strict=True) if not is_missing(value)]
     if not pairs:
         raise ValueRefused("a row without a single value")
     return [name for name, _ in pairs], [text for _, text in pairs]

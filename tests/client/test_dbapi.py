@@ -44,7 +44,7 @@ def test_a_node_does_not_load_it() -> None:
 def test_rows_are_fetched_in_all_the_ways_of_the_standard(connection: iotdb_cluster.Connection) -> None:
     with connection.cursor() as cursor:
         cursor.execute("SELECT i, t FROM root.pep.d WHERE time >= ?", (1,))
-        assert [("Time", "TIMESTAMP"), ("root.pep.d.i", "INT64"), ("root.pep.d.t", "TEXT")] == [
+        assert [("Time", "INT64"), ("root.pep.d.i", "INT64"), ("root.pep.d.t", "TEXT")] == [
             column[:2] for column in cursor.description or ()
         ]
         assert iotdb_cluster.STRING == "TEXT" != iotdb_cluster.NUMBER

@@ -230,7 +230,7 @@ def test_times_and_devices_may_be_in_the_index(session: Session, frame: pd.DataF
         (pd.DataFrame({"time": [1, 2], "a": [1, 2**70]}), "too large"),
         (pd.DataFrame({"a": [1]}, index=pd.MultiIndex.from_tuples([("a", 1)], names=["x", "y"])), "among x, y, a"),
         ({"time": [1, 2], "a": [1]}, "expected length 2 but got length 1"),
-        (pd.Series([1, 2]), "non-struct type"),
+        (pd.Series([1, 2]), "the Series has no name"),
     ],
 )
 def test_a_table_that_arrow_cannot_convert_is_refused_with_the_reason(session: Session, frame: Any, match: str) -> None:

@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.client.connections.one_thread import UNCHECKED, Turn
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
@@ -44,8 +45,9 @@ class DeviceBlock:
 class DeviceCalls:
     """The node keeps nothing between these calls, so each one can be repeated at another node."""
 
-    def __init__(self, logins: Logins) -> None:
+    def __init__(self, logins: Logins, turn: Turn = UNCHECKED) -> None:
         self._logins = logins
+        self._turn = turn
 
     def schema_version(self, pattern: str) -> int:
         return int(self._call("schemaVersion", pattern).version)
@@ -118,7 +120,8 @@ class DeviceCalls:
             return answer
 
         try:
-            return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
+            with self._turn:
+                return self._logins.failover_for().run(attempt, repeatable=True, patient=True)
         except RemoteError as error:
             if error.type != ApplicationError.UNKNOWN_METHOD:
                 raise

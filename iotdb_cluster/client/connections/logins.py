@@ -106,6 +106,11 @@ class Logins:
         return self._any.address
 
     @property
+    def knows_precision(self) -> bool:
+        """True if `precision` needs no login."""
+        return self._precision is not None
+
+    @property
     def precision(self) -> Precision:
         """The unit of the cluster's times, which never changes. The first call logs in."""
         if self._precision is None:

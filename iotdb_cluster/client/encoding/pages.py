@@ -54,6 +54,13 @@ class Page:
         """The columns at these places, which may repeat."""
         return Page(self.times, tuple(map(self.columns.__getitem__, places)))
 
+    def rows_from(self, first: int) -> "Page":
+        """Return the rows from this position on."""
+        columns = [
+            Column(each.values[first:], None if each.valid is None else each.valid[first:]) for each in self.columns
+        ]
+        return Page(self.times[first:], tuple(columns))
+
 
 def plain_floats(column: Any) -> Any:
     """Convert an Arrow column of floats to the doubles with the same shortest text; return others as they are."""

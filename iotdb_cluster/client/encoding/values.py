@@ -13,7 +13,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.payloads.reader import blob
-from iotdb_cluster.storage.columns.values import PACKED
+from iotdb_cluster.storage.columns.values import PACKED, object_array
 from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
@@ -65,22 +65,31 @@ def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> 
     return int(time)
 
 
-def packed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> bytes:
-    """The values of one series as bytes of a tablet; raises `ValueRefused` if the type cannot hold a value."""
+def typed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> NDArray[Any]:
+    """Convert the values of one series to the packed form of its type, or to bytes objects for TEXT.
+
+    Raises `ValueRefused` if the type cannot hold a value.
+    """
     if data_type is DataType.TEXT:
-        return b"".join(_text(name, value) for value in values)  # type: ignore[union-attr]
+        return object_array([_text(name, value) for value in values])  # type: ignore[union-attr]
     array = np.asarray(values)
     if array.ndim != 1:
         raise ValueRefused(f"{name}: a column has one dimension, not {array.ndim}")
     if data_type is DataType.BOOLEAN:
         if array.dtype.kind != "b" and len(array):
             raise ValueRefused(f"{name}: {array.dtype} values for a BOOLEAN series")
-        return array.astype("u1").tobytes()
+        return array.astype("u1")
     if data_type in (DataType.INT32, DataType.INT64):
-        return _integers(array, name, PACKED[data_type]).tobytes()
+        return _integers(array, name, PACKED[data_type])
     if array.dtype.kind not in "fiu":
         raise ValueRefused(f"{name}: {array.dtype} values for a {data_type.name} series")
-    return array.astype(PACKED[data_type]).tobytes()
+    return array.astype(PACKED[data_type])
+
+
+def packed_column(name: str, data_type: DataType, values: ArrayLike | Sequence[str]) -> bytes:
+    """Return the values of one series as the bytes of a tablet. Raises `ValueRefused` as `typed_column` does."""
+    typed = typed_column(name, data_type, values)
+    return b"".join(map(blob, typed)) if data_type is DataType.TEXT else typed.tobytes()
 
 
 def _text_of_float(value: float) -> str:
@@ -105,4 +114,4 @@ def _integers(array: NDArray[Any], name: str, packed: np.dtype[Any]) -> NDArray[
 def _text(name: str, value: object) -> bytes:
     if not isinstance(value, str | bytes):
         raise ValueRefused(f"{name}: {value!r} is a {type(value).__name__}, and the series is TEXT")
-    return blob(value.encode() if isinstance(value, str) else value)
+    return value.encode() if isinstance(value, str) else value

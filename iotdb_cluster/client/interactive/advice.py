@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.suggestions import MOST_CHECKED
 from iotdb_cluster.errors import StatusError
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import paths_in
@@ -17,10 +18,6 @@ from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tokens import pieces
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import WILDCARD
-from iotdb_cluster.types.patterns import ANY_NODES
-
-_MOST_CHECKED = 10
-"""The most paths of a statement to look up. Each one costs a query."""
 
 
 def notes_for(session: Session, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
@@ -51,7 +48,7 @@ def hints_for(session: Session, text: str, *, found_nothing: bool, columns: int 
     if found_nothing or lacks_columns or isinstance(statement, sql.DeleteData):
         # A node that has refused the statement may refuse these queries, too. The user has its error already.
         with suppress(StatusError):
-            hints += [hint for each in islice(_paths(statement), _MOST_CHECKED) if (hint := _hint(schema, each))]
+            hints += [hint for each in islice(_paths(statement), MOST_CHECKED) if (hint := schema.hint(*each))]
     return list(dict.fromkeys(hints))
 
 
@@ -60,10 +57,6 @@ class _NamedPath(NamedTuple):
 
     prefix: str
     suffix: str = ""
-
-    @property
-    def pattern(self) -> str:
-        return f"{self.prefix}.{self.suffix}" if self.suffix else self.prefix
 
 
 def _paths(statement: sql.Statement) -> Iterator[_NamedPath]:
@@ -75,14 +68,3 @@ def _paths(statement: sql.Statement) -> Iterator[_NamedPath]:
             yield from (_NamedPath(pattern, WILDCARD) for pattern in patterns)
         case sql.DeleteData(patterns) | sql.DeleteTimeseries(patterns) | sql.Show(sql.ShowTarget.TIMESERIES, patterns):
             yield from map(_NamedPath, patterns)
-
-
-def _hint(schema: SchemaLookup, path: _NamedPath) -> str | None:
-    if schema.count([path.pattern]):
-        return None
-    problem = f"{schema.text(path.pattern)} matches no series"
-    wider = _NamedPath(f"{path.prefix.removesuffix('.*')}.{ANY_NODES}", path.suffix)
-    if ANY_NODES not in path.prefix and schema.count([wider.pattern]):
-        return f"{problem}; try {schema.text(wider.prefix)}, which includes all levels below."
-    similar = schema.similar(path.pattern)
-    return f"{problem}; try {schema.text(similar)}." if similar and schema.count([similar]) else f"{problem}."

@@ -1,17 +1,17 @@
 """Looks up what the paths of a typed statement mean, for the advice of the prompt and the console."""
 
 from collections.abc import Sequence
-from difflib import get_close_matches
 from time import time_ns
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError, StatusError
+from iotdb_cluster.client.suggestions import NameLookup
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.parser.statements import parse
-from iotdb_cluster.sql.rules import RULES, Rules
+from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.dates.time_zones import normalised, zone_of
-from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, nodes_of, split_series, stored_path
+from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, split_series, stored_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -27,16 +27,12 @@ def parsed(text: str, rules: Rules, session: Session) -> sql.Statement | None:
         return None
 
 
-class SchemaLookup:
+class SchemaLookup(NameLookup):
     """Asks about databases and series in the dialect of a session. Patterns have the stored form."""
 
     def __init__(self, session: Session) -> None:
+        super().__init__(session.query, session.dialect)
         self._session = session
-        self.rules = RULES[session.dialect]
-
-    def text(self, pattern: str) -> str:
-        """A pattern as SQL."""
-        return self.rules.pattern_text(pattern)
 
     def below(self, path: str) -> str:
         """The pattern for all series below a path."""
@@ -45,7 +41,7 @@ class SchemaLookup:
     def count(self, patterns: Sequence[str]) -> int:
         """The number of series that at least one of the patterns matches."""
         if len(patterns) == 1:
-            return int(self._column(f"COUNT TIMESERIES {self.text(patterns[0])}")[0])
+            return self._count(patterns[0])
         return len({path for each in patterns for path in self._column(f"SHOW TIMESERIES {self.text(each)}")})
 
     def databases(self, patterns: Sequence[str]) -> list[str]:
@@ -85,27 +81,3 @@ class SchemaLookup:
             if ttl_ms is not None and not is_inherited:
                 rules[database] = rules[database + BELOW] = ttl_ms
         return rules
-
-    def similar(self, pattern: str) -> str | None:
-        """The pattern with the most similar existing name at each level, up to its first wildcard."""
-        found, *nodes = nodes_of(pattern)
-        for level, node in enumerate(nodes):
-            if WILDCARD in node:
-                return ".".join([found, *nodes[level:]])
-            children = [nodes_of(stored_path(path))[-1] for path in self._children(found)]
-            names = {child.lower(): child for child in children}
-            close = [node] if node in children else [names[each] for each in get_close_matches(node.lower(), names, 1)]
-            if not close:
-                return None
-            found = f"{found}.{close[0]}"
-        return found
-
-    def _children(self, path: str) -> list[str]:
-        try:
-            return self._column(f"SHOW CHILD PATHS {self.text(path)}")
-        except StatusError:
-            return []  # The 2020 dialect refuses this for a series.
-
-    def _column(self, statement: str) -> list[str]:
-        with self._session.query(statement) as result:
-            return [str(row[0]) for row in result]

@@ -1,27 +1,29 @@
 """Converts tables of any library to Arrow, and finds their times and measurements."""
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from datetime import tzinfo
+from datetime import datetime, tzinfo
 from time import time_ns
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
-from iotdb_cluster.client.tables.local_times import utc_times_in_order
+from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
+from iotdb_cluster.client.tables.local_times import NO_ROWS, DeviceNumbers, place_local_times
+from iotdb_cluster.client.tables.missing_values import holds_objects, is_missing, is_of_pandas, nan_as_gaps
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 if TYPE_CHECKING:
-    from pandas import DataFrame, Index
+    from pandas import DataFrame, Index, Series
 
 TIME_NAMES = ("Time", "time")
 DAY_MS = 86_400_000
@@ -36,7 +38,7 @@ class ArrowStream(Protocol):
     def __arrow_c_stream__(self, requested_schema: object = None) -> object: ...
 
 
-Table: TypeAlias = "pa.Table | DataFrame | ArrowStream | Mapping[str, ArrayLike]"
+Table: TypeAlias = "pa.Table | DataFrame | Series | ArrowStream | Mapping[str, ArrayLike]"
 
 
 def columns_of(arrow: pa.Table, time: str | None, *others: str) -> tuple[str, dict[str, DataType]]:
@@ -53,20 +55,19 @@ def columns_of(arrow: pa.Table, time: str | None, *others: str) -> tuple[str, di
     if not names or len(set(map(stored_node, arrow.column_names))) < len(arrow.column_names):
         raise ValueRefused(f"columns must differ, and there must be one measurement at least: {', '.join(names)}")
     for name in others:
-        _check_complete(name, arrow.column(name))
+        _check_none_missing(name, arrow.column(name).null_count)
     names = [name for name in names if arrow.column(name).null_count < len(arrow)]
     return times, {name: data_type_of(name, arrow.field(name).type) for name in names}
 
 
-def _check_complete(name: str, column: pa.ChunkedArray) -> None:
-    if column.null_count:
-        raise ValueRefused(f"{name}: {counted(column.null_count, 'row')} without a value")
+def _check_none_missing(name: str, missing: int) -> None:
+    if missing:
+        raise ValueRefused(f"{name}: {counted(missing, 'row')} without a value")
 
 
 def is_table(given: object) -> bool:
-    """True for an Arrow table or a DataFrame. Does not import pandas."""
-    # While another thread imports pandas, the module is there without its classes.
-    return isinstance(given, (pa.Table, getattr(sys.modules.get("pandas"), "DataFrame", ())))
+    """Return True for an Arrow table or a DataFrame. This does not import pandas."""
+    return isinstance(given, pa.Table) or is_of_pandas(given, "DataFrame")
 
 
 def data_type_of(name: str, arrow: pa.DataType) -> DataType:
@@ -99,35 +100,72 @@ def is_bytes(kind: pa.DataType) -> bool:
     return any(test(kind) for test in tests)
 
 
-def times_of(
-    name: str, given: ArrayLike, zone: tzinfo, precision: Precision, devices: pa.ChunkedArray | None = None
-) -> NDArray[np.int64]:
-    """Timestamps, dates or integers in the unit of the cluster. Raises `ValueRefused`."""
+def times_of(name: str, given: ArrayLike, zone: tzinfo, precision: Precision) -> NDArray[np.int64]:
+    """Convert timestamps, dates or integers to times in the unit of the cluster. Raises `ValueRefused`."""
+    return read_times(name, given, zone, precision).values
+
+
+def read_times(
+    name: str, given: Any, zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
+) -> GivenTimes:
+    """Convert a column of any library as `times_of` does, and keep what the checks of a write need to know."""
+    if holds_objects(given) and any(map(_is_changed_by_arrow, given)):
+        _check_none_missing(name, sum(map(is_missing, given)))
+        return read_single_times(given, zone, precision, devices)
     with _refuse_errors(name):
-        column = given if isinstance(given, pa.ChunkedArray) else pa.chunked_array([pa.array(given, from_pandas=True)])
-        _check_complete(name, column)
+        column = given if isinstance(given, pa.ChunkedArray) else pa.chunked_array([_time_array(given)])
+        _check_none_missing(name, column.null_count)
         kind = column.type
-        if pa.types.is_timestamp(kind):
-            _check_unit(name, column, precision)
-        if pa.types.is_timestamp(kind) or pa.types.is_date(kind):
-            target = pa.timestamp(precision.value, kind.tz if pa.types.is_timestamp(kind) else None)
-            column = pc.cast(column, options=pc.CastOptions(target, allow_time_truncate=True))
-        elif not pa.types.is_integer(kind) and len(column):
-            raise ValueRefused(f"{name}: times are timestamps or integers ({precision}), not {kind}")
-        times: NDArray[np.int64] = column.cast(pa.int64()).to_numpy()
-    return utc_times_in_order(times, zone, precision, devices) if is_local(kind) else times
+        if not pa.types.is_timestamp(kind) and not pa.types.is_date(kind):
+            if not pa.types.is_integer(kind) and len(column):
+                raise ValueRefused(f"{name}: times are timestamps or integers ({precision}), not {kind}")
+            numbers = column.cast(pa.int64()).to_numpy()
+            return GivenTimes(numbers, numbers)
+        times, rests_ns = _in_unit_of_cluster(name, column, precision)
+    if not is_local(kind):
+        return GivenTimes(times, rests_ns=rests_ns)
+    times, changes = place_local_times(times, zone, precision, devices)
+    # Where the clocks skip midnight, the day rightly begins after the change.
+    changes = changes._replace(skipped=NO_ROWS) if pa.types.is_date(kind) else changes
+    return GivenTimes(times, rests_ns=rests_ns, clock_changes=changes)
 
 
-def _check_unit(name: str, timestamps: pa.ChunkedArray, precision: Precision) -> None:
-    """`pandas.to_datetime` takes numbers for nanoseconds unless it is told otherwise.
+def _is_changed_by_arrow(time: object) -> bool:
+    """Return True for a datetime with `fold`, nanoseconds or a zone.
+
+    Arrow drops the first two. Beside a datetime with a zone, it would take those without one for UTC.
+    """
+    return isinstance(time, datetime) and bool(time.tzinfo or time.fold or getattr(time, "nanosecond", 0))
+
+
+def _time_array(given: Any) -> pa.Array:
+    # Arrow takes no numbers in another byte order.
+    if isinstance(given, np.ndarray) and not given.dtype.isnative:
+        given = given.astype(given.dtype.newbyteorder("="))
+    return pa.array(given, from_pandas=True)
+
+
+def _in_unit_of_cluster(name: str, column: pa.ChunkedArray, precision: Precision) -> tuple[Times, Times | None]:
+    """Convert timestamps or dates to numbers. Also returns the nanoseconds that this cuts off, if the unit is finer."""
+    unit_ns = UNITS_NS[column.type.unit] if pa.types.is_timestamp(column.type) else UNITS_NS["s"]
+    if unit_ns >= UNITS_NS[precision]:
+        target = pa.timestamp(precision.value, getattr(column.type, "tz", None))
+        return column.cast(target).cast(pa.int64()).to_numpy(), None
+    numbers = column.cast(pa.int64()).to_numpy()
+    _check_unit(name, numbers, column.type.unit, precision)
+    times = numbers // (UNITS_NS[precision] // unit_ns)
+    return times, (numbers - times * (UNITS_NS[precision] // unit_ns)) * unit_ns
+
+
+def _check_unit(name: str, numbers: Times, unit: str, precision: Precision) -> None:
+    """Refuse timestamps that were made of numbers in a coarser unit, as `pandas.to_datetime` does by default.
 
     One column has one unit. If only some of its times look mistaken, it rather counts the time since a start.
     """
-    numbers = timestamps.cast(pa.int64()).to_numpy()
-    units = mistaken_units(numbers, UNITS_NS[timestamps.type.unit], precision, time_ns())
+    units = mistaken_units(numbers, UNITS_NS[unit], precision, time_ns())
     if units and len(units) == len(numbers):
         raise ValueRefused(
-            f"{name}: the time {numbers[0]} {timestamps.type.unit} is in January 1970: "
+            f"{name}: the time {numbers[0]} {unit} is in January 1970: "
             f"convert the numbers with their unit, as in pandas.to_datetime(numbers, unit='{units[0]}', utc=True)"
         )
 
@@ -153,13 +191,59 @@ def arrow_table(table: Table, time: str | None, *others: str) -> pa.Table:
     if isinstance(table, pa.Table):
         return table
     with _refuse_errors("the table"):
-        if is_table(table):
-            return pa.Table.from_pandas(_with_index(table, time, *others), preserve_index=False)
+        if is_of_pandas(table, "DataFrame", "Series"):
+            return _from_pandas(_with_index(_as_frame(table), time, *others))
         if isinstance(table, Mapping):
-            return pa.table(dict(table))
+            return _from_columns(table)
         if hasattr(table, "__arrow_c_stream__"):
             return pa.table(table)
     raise ValueRefused(f"a table is a DataFrame, a pyarrow.Table or a dict of columns, not {type(table).__name__}")
+
+
+def _from_columns(columns: Mapping[str, Any]) -> pa.Table:
+    try:
+        return pa.table(dict(columns))
+    except (pa.ArrowInvalid, pa.ArrowTypeError):
+        # Among Python objects, Arrow knows only None as a gap. Looking for the other marks is slow, so it comes second.
+        return pa.table({name: _with_none_for_gaps(column) for name, column in columns.items()})
+
+
+def _with_none_for_gaps(column: Any) -> Any:
+    return [None if is_missing(value) else value for value in column] if holds_objects(column) else column
+
+
+def _as_frame(table: Any) -> "DataFrame":
+    if not is_of_pandas(table, "Series"):
+        return table
+    if table.name is None:
+        raise ValueRefused("the Series has no name for its measurement: give it one, as in series.rename('pressure')")
+    return table.to_frame()
+
+
+def _from_pandas(frame: "DataFrame") -> pa.Table:
+    table = pa.Table.from_pandas(frame, preserve_index=False)
+    for place, dtype in enumerate(frame.dtypes):
+        # Arrow makes gaps of NaN only in the columns that numpy holds.
+        if dtype.kind == "f" and not isinstance(dtype, np.dtype):
+            table = table.set_column(place, table.field(place), nan_as_gaps(table.column(place)))
+    return table
+
+
+def given_time_column(table: Any, name: str) -> Any:
+    """Return the time column of a dict or DataFrame if it has Python objects, which Arrow may change. Else None."""
+    if not isinstance(table, Mapping) and not (is_of_pandas(table, "DataFrame") and name in table.columns):
+        return None
+    column = table[name]
+    if is_of_pandas(column, "Series", "Index") and column.dtype == object:
+        return column.to_numpy()
+    return column if holds_objects(column) else None
+
+
+def has_index_of_times(table: Any) -> bool:
+    """Return True for a DataFrame that has timestamps in its index."""
+    if not is_of_pandas(table, "DataFrame"):
+        return False
+    return any(level.dtype.kind == "M" for level in getattr(table.index, "levels", [table.index]))
 
 
 def _with_index(frame: "DataFrame", time: str | None, *others: str) -> "DataFrame":

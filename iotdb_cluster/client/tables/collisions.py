@@ -35,6 +35,25 @@ def are_ascending(times: Times, keys: NDArray[Any]) -> bool:
     return bool(((keys[1:] > keys[:-1]) | ((keys[1:] == keys[:-1]) & is_later)).all())
 
 
+def rows_that_share_a_time(times: Times, devices: NDArray[Any] | None) -> NDArray[np.intp]:
+    """Return the rows, in ascending order, that have the same device and time as another row.
+
+    `devices` has a number for each row, or is None for one device. Most tables are in the order of time, at least
+    within each device, and then they need no sort by time.
+    """
+    no_rows = np.zeros(0, np.intp)
+    if (times[1:] > times[:-1]).all() or (times[1:] < times[:-1]).all():
+        return no_rows
+    if devices is None:
+        devices = np.zeros(len(times), np.int8)
+    else:
+        by_device = np.argsort(devices, kind="stable")
+        if are_ascending(times[by_device], devices[by_device]):
+            return no_rows
+    order, is_replaced = find_replaced(times, devices)
+    return np.sort(order[is_replaced | np.roll(is_replaced, 1)])
+
+
 def fingerprints(values: NDArray[Any]) -> NDArray[np.int64]:
     """Give equal values equal numbers: the hash of bytes, the bits of a decimal as a DOUBLE, or the integer itself."""
     if values.dtype.hasobject:

@@ -1,7 +1,9 @@
 """Converts local times to UTC. When the clocks are set back, local times of an hour come twice."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -19,6 +21,11 @@ _FIRST_DAY, _LAST_DAY = ((datetime(year, 1, 2, tzinfo=UTC) - _EPOCH).days for ye
 _ADVISED_END_S = 200 * 365 * _DAY_S
 _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
 """One zone for each common rule of setting the clocks back."""
+
+NO_ROWS = np.zeros(0, np.int64)
+
+DeviceNumbers = Callable[[], NDArray[Any] | None]
+"""Returns a number for the device of each row, or None if all rows have the same device. Few writes need to call it."""
 
 
 def utc_times(
@@ -69,6 +76,8 @@ class RepeatedHours:
     """Two rows with the same time belong to different hours. Otherwise, only a step back begins the second hour."""
     is_guessed: bool = False
     """Set by `settle`: the rows of some night are not in the order in which they happened."""
+    first_skipped: int | None = None
+    """The time that was returned for the first local time which does not exist, because the clocks skip it."""
     _pieces: list[_RepeatedRows] = field(default_factory=list)
     _answers: list[NDArray[np.bool_]] = field(default_factory=list)
     _settled: NDArray[np.bool_] | None = None
@@ -76,7 +85,7 @@ class RepeatedHours:
     _position: int = 0
 
     def utc_times(
-        self, local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.Array | pa.ChunkedArray | None
+        self, local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.Array | None
     ) -> NDArray[np.int64]:
         """Local times as times since 1970 UTC.
 
@@ -84,6 +93,8 @@ class RepeatedHours:
         """
         times = utc_times(local, zone, precision)
         later = utc_times(local, zone, precision, fold=1)
+        if self.first_skipped is None and len(skipped := times[later < times]):
+            self.first_skipped = int(skipped[0])
         rows = np.flatnonzero(later > times)
         if not len(rows):
             return times
@@ -133,13 +144,11 @@ class RepeatedHours:
         return is_second, is_guessed
 
 
-def _device_numbers(devices: pa.Array | pa.ChunkedArray | None, rows: NDArray[np.intp]) -> NDArray[np.int64]:
+def _device_numbers(devices: pa.Array | None, rows: NDArray[np.intp]) -> NDArray[np.int64]:
     if devices is None:
         return np.zeros(len(rows), np.int64)
     if not pa.types.is_integer(devices.type):
-        # Arrow can't take rows of string views, the texts of Polars. It can take their codes.
-        encoded = devices.dictionary_encode()
-        devices = (encoded.combine_chunks() if isinstance(encoded, pa.ChunkedArray) else encoded).indices
+        devices = devices.dictionary_encode().indices
     return np.asarray(devices.take(rows).cast(pa.int64()).fill_null(-1), np.int64)
 
 
@@ -182,6 +191,11 @@ def offset_before_gap(time_s: int, zone: tzinfo) -> str:
     return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
 
 
+def ends_repeated_hour(time_s: int, zone: tzinfo) -> bool:
+    """Return True for the first second after the local times that exist twice."""
+    return 0 < time_s < _ADVISED_END_S and datetime_at(time_s - 1, zone).fold > datetime_at(time_s, zone).fold
+
+
 def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
     """Name a zone that repeats the local time which `zone` shows at this moment.
 
@@ -200,15 +214,43 @@ def zone_that_repeats(time_s: int, zone: tzinfo) -> str:
     return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")
 
 
-def utc_times_in_order(
-    local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.ChunkedArray | None = None
-) -> NDArray[np.int64]:
-    """The local times of a whole table as times since 1970 UTC. Equal hours are two hours if the times ascend."""
+class ClockChanges(NamedTuple):
+    """The rows of a write whose local times fall into a change of the clocks."""
+
+    skipped: NDArray[np.int64] = NO_ROWS
+    """The rows whose local times do not exist."""
+    repeated: NDArray[np.int64] = NO_ROWS
+    """The rows whose local times exist twice."""
+    is_guessed: bool = False
+    """True if the order of the repeated rows does not tell which hour each one is in."""
+
+
+def is_skipped(moment: datetime, zone: tzinfo) -> bool:
+    """Return True if the clocks skip a datetime. `zone` applies if it has none of its own."""
+    local = datetime.combine(moment.date(), moment.time(), moment.tzinfo or zone)
+    before, after = (local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1))
+    return before < after
+
+
+def place_local_times(
+    local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
+) -> tuple[NDArray[np.int64], ClockChanges]:
+    """Convert the local times of a whole table to times since 1970 UTC.
+
+    If the rows of each device ascend or descend, their order tells the two hours of an autumn night apart.
+    """
     if zone is UTC:
-        return local
+        return local, ClockChanges()
     times = utc_times(local, zone, precision)
-    if not len(local) or local[0] > local[-1]:
-        return times
-    twice = local[utc_times(local, zone, precision, fold=1) > times]
-    are_hourly = len(np.unique(twice % (precision.per_day // 24))) <= 1
-    return RepeatedHours(splits_equal_times=are_hourly).utc_times(local, zone, precision, devices)
+    later = utc_times(local, zone, precision, fold=1)
+    skipped, repeated = np.flatnonzero(later < times), np.flatnonzero(later > times)
+    if not len(repeated):
+        return times, ClockChanges(skipped)
+    # Equal neighbours are two hours only in hourly data. Otherwise they are rather two rows of one moment.
+    are_hourly = len(np.unique(local[repeated] % (precision.per_day // 24))) <= 1
+    hours = RepeatedHours(is_descending=mostly_go_back(np.diff(local)), splits_equal_times=are_hourly)
+    numbers = devices()
+    of_repeated = None if numbers is None else pa.array(numbers[repeated])
+    times[repeated] = hours.utc_times(local[repeated], zone, precision, of_repeated)
+    hours.settle()
+    return times, ClockChanges(skipped, repeated, hours.is_guessed)

@@ -9,13 +9,19 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
+from iotdb_cluster.client.tables.given_times import GivenTimes
+from iotdb_cluster.client.tables.missing_values import with_gaps, without_gaps
+from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows, number_devices
+from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.arrangement import ShapedRows, arranged
 from iotdb_cluster.storage.columns.block_layouts import BlockLayout
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.cell_layouts import SHARED_MAX_VALUES
+from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Values
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES
 
@@ -61,6 +67,21 @@ class MixedRows:
             self, devices=devices, times=self.times[rows], shape_of=self.shape_of[rows], starts=self.starts[rows]
         )
 
+    def checked(self) -> CheckedRows:
+        """Describe the rows for the checks of a write."""
+        times = np.asarray(self.times)
+        return CheckedRows(GivenTimes(times, numbers=times), *number_devices(self.devices), self._values_in)
+
+    def _values_in(self, rows: Rows) -> Iterator[MeasuredValues]:
+        fields, origins, field_of, positions = self.take(rows).cells()
+        numbers = self.numbers[positions]
+        is_text = np.array([each.data_type is DataType.TEXT for each in fields], np.bool_)[field_of]
+        numbers[is_text] = [hash(self.texts[number]) for number in numbers[is_text].tolist()]
+        names, name_of = np.unique([each.name for each in fields], return_inverse=True)
+        for number, name in enumerate(names.tolist()):
+            is_own = name_of[field_of] == number
+            yield MeasuredValues(name, rows[origins[is_own]], numbers[is_own])
+
     def single_values(self) -> "tuple[MixedRows, Positions]":
         """A row for each value, and the position of the row that it comes from."""
         fields, origins, field_of, starts = self.cells()
@@ -76,7 +97,7 @@ class MixedRows:
 
 @dataclass(frozen=True, slots=True)
 class DeviceColumns:
-    """Rows with the same measurements and without gaps. All columns have the same length."""
+    """Rows with the same measurements. All columns have the same length; masked values and None are gaps."""
 
     devices: Sequence[str]
     """The device of each row, as a path in stored form."""
@@ -85,25 +106,47 @@ class DeviceColumns:
     """By measurement, in stored form: booleans, integers, floats or texts. New series get these types."""
 
 
-def _numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> NDArray[np.int64]:
-    """A column as `MixedRows.numbers` has it. Strings are appended to `texts`."""
+def _numbers_of(values: NDArray[Any] | Sequence[Any], texts: list[bytes]) -> tuple[NDArray[np.int64], Mask | None]:
+    """Convert a column as `MixedRows.numbers` has it, and mark its rows with a value. Strings are added to `texts`."""
+    present, valid = without_gaps(values)
     if isinstance(values, np.ndarray):
-        return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
-    texts += [text.encode() for text in values]
-    return np.arange(len(texts) - len(values), len(texts))
+        is_decimal = values.dtype.kind == "f"
+        numbers = present.astype(np.float64).view(np.int64) if is_decimal else present.astype(np.int64)
+    else:
+        texts += [text.encode() for text in present]
+        numbers = np.arange(len(texts) - len(present), len(texts))
+    return with_gaps(numbers, valid), valid
 
 
 def rows_of_columns(groups: Sequence[DeviceColumns]) -> MixedRows:
-    """The rows of all groups, one group after the other."""
+    """Join the rows of all groups, one group after the other. A row that has only gaps gets a shape without fields."""
     texts: list[bytes] = []
-    shapes = [_shape_of(group.columns) for group in groups]
-    tables = [np.column_stack([_numbers_of(values, texts) for values in group.columns.values()]) for group in groups]
-    shape_of = np.repeat(np.arange(len(groups)), [len(table) for table in tables])
+    shapes: list[Shape] = []
+    tables, shape_numbers = [], []
+    for group in groups:
+        if (has_time := without_gaps(group.times)[1]) is not None:
+            raise ValueRefused(f"times: {counted(int((~has_time).sum()), 'row')} without a value")
+        columns = [_numbers_of(values, texts) for values in group.columns.values()]
+        tables.append(np.column_stack([numbers for numbers, _ in columns]))
+        own_shapes, shape_of = _shapes_of(_shape_of(group.columns), [valid for _, valid in columns], len(tables[-1]))
+        shape_numbers.append(shape_of + len(shapes))
+        shapes += own_shapes
+    shape_of = np.concatenate(shape_numbers)
     counts = np.array([len(shape) for shape in shapes])[shape_of]
     devices = [device for group in groups for device in group.devices]
-    times = np.concatenate([group.times for group in groups], dtype=TIME)
+    times = np.concatenate([np.asarray(group.times) for group in groups], dtype=TIME)
     numbers = np.concatenate([table.ravel() for table in tables])
     return MixedRows(devices, times, Shapes.of(shapes), shape_of, np.cumsum(counts) - counts, numbers, texts)
+
+
+def _shapes_of(full: Shape, masks: Sequence[Mask | None], count: int) -> tuple[list[Shape], Positions]:
+    """Return a shape for each pattern of gaps in some rows, and the position of each row's shape."""
+    if all(mask is None for mask in masks):
+        return [full], np.zeros(count, np.intp)
+    has_value = np.column_stack([np.ones(count, np.bool_) if mask is None else mask for mask in masks])
+    patterns, shape_of = np.unique(has_value, axis=0, return_inverse=True)
+    shapes = [tuple(field if has else None for field, has in zip(full, each, strict=True)) for each in patterns]
+    return shapes, shape_of.ravel()
 
 
 def _shape_of(columns: Mapping[str, NDArray[Any] | Sequence[str]]) -> Shape:

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from iotdb_cluster import Session
 from iotdb_cluster.apps.backup import day_files, publishing
 from iotdb_cluster.apps.backup.places import Place
 from tests.apps.backup.conftest import command, fill_plant
@@ -81,7 +82,7 @@ def test_all_days_of_a_database_have_one_schema(server, dest):
 
 
 def test_times_beyond_the_calendar_are_set_aside_and_texts_that_are_not_utf_8_are_kept(server, dest):
-    with server.session() as session:
+    with Session(server.address, dialect="2020") as session:
         session.insert_tablet("root.a.d", ["t"], ["TEXT"], [-(2**62), 5, 2**62], [[b"a", b"\xff", b"b"]])
     done = command("publish", dest, "--node", server.address)
 

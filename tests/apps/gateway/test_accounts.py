@@ -223,7 +223,7 @@ def test_a_grant_with_a_wildcard_that_would_cover_nothing_is_refused(root, new_u
 
 def test_write_schema_allows_a_ttl_on_its_own_paths(root, new_user, database):
     path = f"root.{database}"
-    root.insert_row(f"{path}.own.d", 2**50, ["v"], [1])
+    root.insert_row(f"{path}.own.d", 10**13, ["v"], [1])
     user, writer = new_user(f"WRITE_SCHEMA ON {path}.own.**"), new_user(f"WRITE_DATA ON {path}.**")
     user.own.execute(f"SET TTL TO {path}.own.** 5000000")
     assert f"{path}.own.**" in column(root, "SHOW ALL TTL")

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.client.dbapi import connect
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.tables.local_times import utc_times, utc_times_in_order
+from iotdb_cluster.client.tables.local_times import place_local_times, utc_times
 from iotdb_cluster.sql.times import timestamp_of
 from iotdb_cluster.types.precision import Precision
 from tests.nodes.rig import RunningNode
@@ -57,7 +57,7 @@ def test_one_rule_for_all_that_a_session_takes_and_gives(node: RunningNode):
         assert "2024-07-01T12:00:00+02:00" == frame.index[0].isoformat()
 
 
-def test_an_hour_that_comes_twice_is_two_hours_in_a_table_that_goes_forward(node: RunningNode):
+def test_an_hour_that_comes_twice_is_two_hours_in_a_table_in_the_order_of_time(node: RunningNode):
     local = pd.to_datetime([f"2024-10-27 {text}" for text in ("01:30", "02:30", "02:30", "03:30")])
     hours = [pd.Timestamp("2024-10-26 23:30", tz="UTC") + pd.Timedelta(hours=number) for number in range(4)]
     frame = pd.DataFrame({"s": range(4)}, index=local)
@@ -72,13 +72,13 @@ def test_an_hour_that_comes_twice_is_two_hours_in_a_table_that_goes_forward(node
         for device in ("frame", "columns", "by_device.a", "by_device.b", "by_time.a", "by_time.b", "arrow.a"):
             assert hours == list(session.query(f"SELECT s FROM root.twice.{device}").to_pandas().index), device
         session.insert_tablet("root.twice.newest_first", frame[::-1])
-        assert 3 == len(session.query("SELECT s FROM root.twice.newest_first").read())
+        assert hours == list(session.query("SELECT s FROM root.twice.newest_first").to_pandas().index)
 
 
 def test_rows_with_equal_times_are_not_taken_for_two_hours():
     texts = ("01:50", "02:00", "02:00", "02:30", "02:30", "03:10")
     local = np.array([f"2024-10-27T{text}" for text in texts], "datetime64[ms]").astype(np.int64)
-    hours = utc_times_in_order(local, BERLIN, Precision.MS) - local
+    hours = place_local_times(local, BERLIN, Precision.MS)[0] - local
     assert [-2] * 5 + [-1] == (hours // 3_600_000).tolist()
 
 

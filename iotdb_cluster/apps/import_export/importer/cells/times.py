@@ -162,7 +162,7 @@ class TimeReader:
             if offset is not None:
                 has_offset[row], offsets[row] = True, offset // timedelta(seconds=1) * self.precision.per_second
         self.is_local |= not (has_offset | bad).all()
-        return np.where(has_offset, local - offsets, self._utc(local, devices)), bad
+        return np.where(has_offset, local - offsets, self._utc(local * ~has_offset, devices)), bad
 
     def _times_of_day(self, first_day: date, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
         if self._days is None:

@@ -1,0 +1,64 @@
+"""Puts the parameters of DB-API into statements, with the rules for times and gaps that `Session` has for rows."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, tzinfo
+from typing import Any
+
+import numpy as np
+
+from iotdb_cluster.client.encoding.literals import with_parameters
+from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.client.tables.missing_values import is_missing
+from iotdb_cluster.client.tables.write_checks import check_single_rows, warnings_about
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
+
+
+def bind_parameters(session: Session, operation: str, sets: Iterable[Sequence[object]]) -> tuple[list[str], list[str]]:
+    """Return a statement for each set of parameters, and the warnings about the rows that they would insert."""
+    rules, zone = RULES[session.dialect], zone_of(normalised(session.time_zone))
+    given = list(sets)
+    statements = [with_parameters(operation, _plain(parameters, zone), rules) for parameters in given]
+    if not given or not len(given[0]) or first_words(operation)[0] != "INSERT":
+        return statements, []
+    from iotdb_cluster.client.statement_trees import inserted_rows
+
+    # A row is the number of its statement, and the positions of its parameters.
+    layouts = inserted_rows(operation, session.dialect, len(given[0]))
+    cells = [list(parameters) for parameters in given]
+    rows = [(number, row) for number in range(len(cells)) for row in layouts if _is_time(cells[number][row.time])]
+
+    def cells_of(position: int) -> Iterator[tuple[str, str]]:
+        number, row = rows[position]
+        values = {name: cells[number][place] for name, place in row.values.items()}
+        return ((name, repr(value)) for name, value in values.items() if not is_missing(value))
+
+    times = [cells[number][row.time] for number, row in rows]
+    try:
+        checked = check_single_rows([row.device for _, row in rows], times, cells_of, zone, session.precision)
+    except ValueRefused:
+        return statements, []  # A time does not fit into 64 bits. The node refuses just the statements with such times.
+    changes = checked.times.clock_changes
+    for position in [] if changes is None else changes.repeated.tolist():
+        # The node would take the first of the two hours for each of these rows.
+        number, row = rows[position]
+        cells[number][row.time] = int(checked.times.values[position])
+        statements[number] = with_parameters(operation, _plain(cells[number], zone), rules)
+    return statements, warnings_about(checked, zone, session.precision, refuses_late_times=session.todays_sql)
+
+
+def _is_time(value: object) -> bool:
+    is_number = isinstance(value, int | np.integer) and not isinstance(value, bool)
+    return is_number or (isinstance(value, datetime) and not is_missing(value))
+
+
+def _plain(parameters: Any, zone: tzinfo) -> Any:
+    """Replace each mark of a gap by None, and give a zone to datetimes with `fold=1`, which no literal can state."""
+    if isinstance(parameters, Mapping | str | bytes):
+        return parameters  # `with_parameters` refuses these.
+    plain = [None if is_missing(value) else value for value in parameters]
+    return [
+        value.replace(tzinfo=zone) if isinstance(value, datetime) and value.fold and not value.tzinfo else value
+        for value in plain
+    ]

@@ -1,0 +1,79 @@
+"""Answers the client's questions about a statement by parsing it.
+
+The parser takes a while to import and most programs never need it, so other modules import this one on demand.
+"""
+
+import re
+from datetime import UTC
+from functools import lru_cache
+from typing import NamedTuple
+
+from iotdb_cluster.client.encoding.literals import with_parameters
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, Time, paths_in
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.sql.statements import InsertRows, Statement
+from iotdb_cluster.sql.tree import Query
+
+_LABEL_OF_TIMES = re.compile(r"(?:min|max)_by\(time,.*\)|__endTime", re.IGNORECASE | re.DOTALL)
+
+
+class InsertedRow(NamedTuple):
+    """Where one row of an INSERT takes its time and its values from. The numbers are positions of parameters."""
+
+    device: str
+    time: int
+    values: dict[str, int]
+    """By measurement. Values that are not parameters are left out."""
+
+
+def labels_of_times(statement: str, dialect: str, labels: tuple[str, ...]) -> set[str]:
+    """Return the labels of the columns that hold times, apart from plain `min_time(...)` and `max_time(...)`."""
+    query = _parsed(statement, dialect)
+    items = query.items if isinstance(query, Query) else ()
+    aliases = {item.alias for item in items if item.alias is not None and _gives_times(item.expression)}
+    return {label for label in labels if {label, label.strip("`")} & aliases or _LABEL_OF_TIMES.fullmatch(label)}
+
+
+def selected_paths(statement: str, dialect: str) -> list[tuple[str, str]]:
+    """Return each path after FROM of a query with each selected path. Other statements have none."""
+    query = _parsed(statement, dialect)
+    if not isinstance(query, Query):
+        return []
+    names = paths_in(*[item.expression for item in query.items])
+    return [(prefix, name) for name in names for prefix in query.prefixes]
+
+
+@lru_cache(64)
+def inserted_rows(statement: str, dialect: str, parameter_count: int) -> list[InsertedRow]:
+    """Return the rows of an INSERT with question marks whose time is a parameter. Other statements have none."""
+    # The parser knows no question marks. They are where a statement with zeros differs from one with their numbers.
+    blank, numbered = (
+        _parsed(with_parameters(statement, numbers, RULES[dialect]), dialect)
+        for numbers in ([0] * parameter_count, range(1, parameter_count + 1))
+    )
+    if not (isinstance(blank, InsertRows) and isinstance(numbered, InsertRows)):
+        return []
+    rows = []
+    for row, (zero, number) in enumerate(zip(blank.times, numbered.times, strict=True)):
+        if zero == 0 < number <= parameter_count:
+            cells = zip(numbered.measurements, blank.rows[row], numbered.rows[row], strict=True)
+            values = {name: int(cell.text.lstrip("+-")) - 1 for name, other, cell in cells if cell != other}
+            rows.append(InsertedRow(numbered.device, number - 1, values))
+    return rows
+
+
+def _gives_times(expression: Expression) -> bool:
+    match expression:
+        case Call("min_time" | "max_time") | Call("min_by" | "max_by", (Time(), _)) | Time():
+            return True
+    return expression == END_OF_GROUP
+
+
+def _parsed(statement: str, dialect: str) -> Statement | None:
+    """Parse a statement for its structure. Its timestamps may be wrong. None if the parser refuses it."""
+    try:
+        return parse(statement, RULES[dialect], zone=UTC, now=0)
+    except RequestError:
+        return None

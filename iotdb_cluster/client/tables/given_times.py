@@ -1,0 +1,53 @@
+"""The timestamps of one write, converted to the cluster's unit, with what the conversion had to cut off or assume."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, tzinfo
+
+import numpy as np
+
+from iotdb_cluster.client.encoding.values import time_of
+from iotdb_cluster.client.tables.local_times import NO_ROWS, ClockChanges, DeviceNumbers, is_skipped, place_local_times
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.precision import Precision
+
+
+@dataclass(frozen=True, slots=True)
+class GivenTimes:
+    """The time of each row of a write, since 1970 UTC in the unit of the cluster."""
+
+    values: Times
+    numbers: Times = field(default_factory=lambda: NO_ROWS)
+    """The times that the caller gave as plain numbers, whose unit nobody has stated."""
+    rests_ns: Times | None = None
+    """For each row, the nanoseconds that the cluster's unit has cut off. None if no row had finer digits."""
+    clock_changes: ClockChanges | None = None
+    """None if no time was local."""
+
+
+def read_single_times(
+    given: Sequence[object], zone: tzinfo, precision: Precision, devices: DeviceNumbers = lambda: None
+) -> GivenTimes:
+    """Convert Python numbers and datetimes, which may be mixed. Raises `ValueRefused` for anything else.
+
+    As in a table, the order of the rows tells the two hours of an autumn night apart. If any datetime has `fold=1`,
+    the caller has told them apart already.
+    """
+    values = np.array([time_of(time, zone, precision) for time in given], np.int64)
+    moments = {row: time for row, time in enumerate(given) if isinstance(time, datetime)}
+    if not moments:
+        return GivenTimes(values, numbers=values)
+    rests_ns = np.zeros(len(given), np.int64)
+    unit_ns = 10**9 // precision.per_second
+    rests_ns[list(moments)] = [_fraction_ns(moment) % unit_ns for moment in moments.values()]
+    skipped = np.array([row for row, moment in moments.items() if is_skipped(moment, zone)], np.int64)
+    changes = ClockChanges(skipped)
+    if len(moments) == len(given) and not any(moment.tzinfo or moment.fold for moment in moments.values()):
+        local = np.array([time_of(time, UTC, precision) for time in given], np.int64)
+        values, changes = place_local_times(local, zone, precision, devices)
+    return GivenTimes(values, np.delete(values, list(moments)), rests_ns, changes)
+
+
+def _fraction_ns(moment: datetime) -> int:
+    # The timestamps of pandas have nanoseconds, too.
+    return moment.microsecond * 1_000 + int(getattr(moment, "nanosecond", 0))

@@ -1,0 +1,93 @@
+"""Prepares the columns of one device whose types the caller has stated, as `insert_tablet` takes them."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import tzinfo
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.client.encoding.values import packed_column, type_of, typed_column
+from iotdb_cluster.client.tables.arrow import TYPE_NAME, read_times
+from iotdb_cluster.client.tables.blocks import TableRows, of_one_device
+from iotdb_cluster.client.tables.collisions import fingerprints
+from iotdb_cluster.client.tables.given_times import GivenTimes
+from iotdb_cluster.client.tables.missing_values import with_gaps, without_gaps
+from iotdb_cluster.client.tables.write_checks import CheckedRows, MeasuredValues, Rows
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import NATIVE
+from iotdb_cluster.types.paths import stored_node, stored_nodes
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+
+
+@dataclass(frozen=True, slots=True)
+class TypedColumns:
+    """The times of one device, and for each measurement a type and its values."""
+
+    device: str
+    times: GivenTimes
+    measurements: Sequence[str]
+    kinds: Sequence[DataType]
+    values: Sequence[Any]
+    """Each column without its gaps."""
+    masks: Sequence[Mask | None]
+    """For each column, the rows that have a value. None if all have one."""
+
+    @property
+    def has_gaps(self) -> bool:
+        return any(mask is not None for mask in self.masks)
+
+    def packed_values(self) -> bytes:
+        """Return the values as the bytes of a tablet, which cannot have gaps. Raises `ValueRefused`."""
+        return b"".join(map(packed_column, self.measurements, self.kinds, self.values))
+
+    def checked(self) -> CheckedRows:
+        """Describe columns without gaps for the checks of a write."""
+        return CheckedRows(self.times, [self.device], None, self._values_in)
+
+    def _values_in(self, rows: Rows) -> Iterator[MeasuredValues]:
+        for name, kind, values in zip(self.measurements, self.kinds, self.values, strict=True):
+            yield MeasuredValues(stored_node(name), rows, fingerprints(typed_column(name, kind, values)[rows]))
+
+    def as_table(self) -> TableRows:
+        """Convert the columns to a table, which can have gaps. Raises `ValueRefused`."""
+        if len(set(stored_nodes(self.measurements))) < len(self.measurements):
+            raise ValueRefused(f"measurements must differ: {', '.join(self.measurements)}")
+        fields, arrays = [], []
+        for name, kind, values, valid in zip(self.measurements, self.kinds, self.values, self.masks, strict=True):
+            cells = with_gaps(typed_column(name, kind, values).astype(NATIVE[kind]), valid)
+            arrays.append(pa.array(cells, mask=None if valid is None else np.logical_not(valid)))
+            # Without its type, a column of bytes would create a BLOB series.
+            fields.append(pa.field(name, arrays[-1].type, metadata={TYPE_NAME: kind.name}))
+        kinds = dict(zip(self.measurements, self.kinds, strict=True))
+        return of_one_device(self.device, pa.table(arrays, schema=pa.schema(fields)), kinds, self.times)
+
+
+def read_typed_columns(
+    device: str,
+    measurements: Sequence[str],
+    data_types: Sequence[DataType | str],
+    times: Any,
+    columns: Sequence[Any],
+    zone: tzinfo,
+    precision: Precision,
+) -> TypedColumns:
+    """Convert the times, and find the gaps of the columns. Raises `ValueRefused` if the lengths differ."""
+    kinds = [type_of(data_type) for data_type in data_types]
+    if not len(measurements) == len(kinds) == len(columns):
+        raise ValueRefused(f"{len(measurements)} measurements, {len(kinds)} types and {len(columns)} columns")
+    # Plain integers need no Arrow, which would import pandas.
+    if type(times) is np.ndarray and times.dtype.kind in "iu":
+        numbers = typed_column("times", DataType.INT64, times).astype(np.int64)
+        given = GivenTimes(numbers, numbers)
+    else:
+        given = read_times("times", times, zone, precision)
+    for name, column in zip(measurements, columns, strict=True):
+        if len(column) != len(given.values):
+            raise ValueRefused(f"{name} has {len(column)} values for {len(given.values)} times")
+    split = [without_gaps(column) for column in columns]
+    values, masks = [present for present, _ in split], [valid for _, valid in split]
+    return TypedColumns(device, given, measurements, kinds, values, masks)

@@ -1,0 +1,263 @@
+"""Finds the rows that a write would lose or misplace, before anything is sent, and words the warnings about them.
+
+All write methods of `Session` describe their rows as `CheckedRows`, so the same input gets the same warning in each.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, tzinfo
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.client.tables.collisions import (
+    advice_on_unit,
+    find_replaced,
+    rows_that_share_a_time,
+    unit_that_keeps_apart,
+)
+from iotdb_cluster.client.tables.given_times import GivenTimes, read_single_times
+from iotdb_cluster.client.tables.local_times import ends_repeated_hour, is_skipped, offset_before_gap, zone_that_repeats
+from iotdb_cluster.client.tables.time_units import find_other_unit, unit_mistaken_for
+from iotdb_cluster.errors import PathIllegal
+from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS
+from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.messages.wording import plural
+from iotdb_cluster.types.paths import series_path, stored_node, stored_path
+from iotdb_cluster.types.precision import Precision
+
+Rows = NDArray[np.intp]
+"""Positions of rows in a write."""
+
+_UNIT_WORDS = {"s": "seconds", "ms": "milliseconds", "us": "microseconds", "ns": "nanoseconds"}
+
+_ENDS_OF_INTERVALS = "If each time is the end of an interval, as in hourly totals, subtract the length of the interval"
+"""Meters label the hour before a change with the clock that it began with. That label is skipped, or comes twice."""
+
+
+class MeasuredValues(NamedTuple):
+    """The values of one measurement in some rows, as `collisions.fingerprints`. Rows with a gap are left out."""
+
+    measurement: str
+    rows: Rows
+    fingerprints: NDArray[np.int64]
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedRows:
+    """The rows of one write, in the form that the checks need."""
+
+    times: GivenTimes
+    devices: Sequence[str]
+    """The distinct devices of the rows."""
+    device_of: NDArray[Any] | None
+    """For each row, the position of its device. None if there is only one device."""
+    values_in: Callable[[Rows], Iterable[MeasuredValues]]
+    """Returns the values of some rows, which ascend. It is only called if rows share a device and a time."""
+
+
+def number_devices(paths: Sequence[str]) -> tuple[list[str], NDArray[np.intp]]:
+    """Return the distinct devices of some rows, and the position of each row's device among them."""
+    stored = {path: _stored_or_same(path) for path in dict.fromkeys(paths)}
+    places = {path: place for place, path in enumerate(dict.fromkeys(stored.values()))}
+    return list(places), np.array([places[stored[path]] for path in paths], np.intp)
+
+
+def _stored_or_same(path: str) -> str:
+    try:
+        return stored_path(path)
+    except PathIllegal:
+        return path  # The node refuses the rows of this device, and writes the others.
+
+
+def check_single_rows(
+    devices: Sequence[str],
+    times: Sequence[object],
+    cells_of: Callable[[int], Iterable[tuple[str, str]]],
+    zone: tzinfo,
+    precision: Precision,
+) -> CheckedRows:
+    """Convert the times of rows that were given one by one, and describe the rows. Raises `ValueRefused`.
+
+    `cells_of` returns the measurements of a row that have a value, each with that value as a string.
+    """
+    distinct, device_of = number_devices(devices)
+
+    def sequences() -> NDArray[np.intp]:
+        # Programs often send a row for each measurement. Two such rows with one time are not two hours.
+        keys = [(device, *[name for name, _ in cells_of(row)]) for row, device in enumerate(device_of.tolist())]
+        numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
+        return np.array([numbers[key] for key in keys], np.intp)
+
+    def values_in(rows: Rows) -> Iterator[MeasuredValues]:
+        by_name: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
+        for row in rows.tolist():
+            for name, text in cells_of(row):
+                by_name[stored_node(name)].append((row, hash(text)))
+        for name, cells in by_name.items():
+            yield MeasuredValues(name, *np.array(cells, np.int64).T)
+
+    return CheckedRows(read_single_times(times, zone, precision, sequences), distinct, device_of, values_in)
+
+
+def warnings_about(rows: CheckedRows, zone: tzinfo, precision: Precision, *, refuses_late_times: bool) -> list[str]:
+    """Return a message for each way in which these rows would be lost or misplaced. Clean rows get none.
+
+    With `refuses_late_times`, times after the year 2286 get no warning, because they will not be written.
+    """
+    times = rows.times
+    if refuses_late_times and times.numbers.max(initial=0) > precision.latest:
+        times = replace(times, numbers=times.numbers[times.numbers <= precision.latest])
+    words = _Wording(times, zone, precision)
+    messages = [words.other_unit(), words.skipped_times(), words.guessed_hours(), _collisions(rows, words)]
+    return [message for message in messages if message]
+
+
+def may_be_misplaced(given: object, time: int, zone: tzinfo, precision: Precision) -> bool:
+    """Return False if a single row certainly needs no check, which spares most single rows the cost of arrays."""
+    if time > precision.latest:
+        return True
+    return is_skipped(given, zone) if isinstance(given, datetime) else unit_mistaken_for(time, precision) is not None
+
+
+def warning_about_deletion(time: int, precision: Precision) -> str | None:
+    """Return a message if the end of a deletion looks like a time in another unit."""
+    found = find_other_unit(np.array([time], np.int64), precision)
+    if found is None:
+        return None
+    unit, _ = found
+    effect = "all points" if time > precision.latest else "no recent point"
+    return (
+        f"the time looks like {_UNIT_WORDS[unit]} since 1970, but this cluster counts {_UNIT_WORDS[precision]}, so "
+        f"{effect} would be deleted. {_conversion(unit, precision)}, or pass a datetime"
+    )
+
+
+def _collisions(rows: CheckedRows, words: "_Wording") -> str | None:
+    times = rows.times
+    if len(rows.devices) == len(times.values):
+        return None
+    shared = rows_that_share_a_time(times.values, rows.device_of)
+    if not len(shared):
+        return None
+    device_of = np.zeros(len(times.values), np.int8) if rows.device_of is None else rows.device_of
+    is_lost = np.zeros(len(times.values), np.bool_)
+    example: tuple[int, str] | None = None
+    for name, with_value, fingerprints in rows.values_in(shared):
+        order, is_replaced = find_replaced(times.values[with_value], device_of[with_value])
+        places = np.flatnonzero(is_replaced)
+        earlier, later = with_value[order[places]], with_value[order[places + 1]]
+        lost = earlier[
+            (fingerprints[order[places]] != fingerprints[order[places + 1]]) | _differ(times, earlier, later)
+        ]
+        is_lost[lost] = True
+        if example is None and len(lost):
+            example = int(lost[0]), name
+    if example is None:
+        return None
+    row, name = example
+    rivals = np.flatnonzero((times.values == times.values[row]) & (device_of == device_of[row]))
+    return words.collisions(int(is_lost.sum()), series_path(rows.devices[device_of[row]], name), rivals)
+
+
+def _differ(times: GivenTimes, earlier: Rows, later: Rows) -> NDArray[np.bool_]:
+    """Mark the pairs of colliding rows that may be two moments. An exact copy of a row loses nothing."""
+    differ = np.zeros(len(earlier), np.bool_)
+    if times.rests_ns is not None:
+        differ |= times.rests_ns[earlier] != times.rests_ns[later]
+    if times.clock_changes is not None:
+        differ |= np.isin(earlier, times.clock_changes.repeated)
+    return differ
+
+
+@dataclass(frozen=True, slots=True)
+class _Wording:
+    """Writes the warnings about the times of one write. Each names its cause, the number of rows and the remedy."""
+
+    times: GivenTimes
+    zone: tzinfo
+    precision: Precision
+
+    def other_unit(self) -> str | None:
+        found = find_other_unit(self.times.numbers, self.precision)
+        if found is None:
+            return None
+        unit, numbers = found
+        # Python shows equal warnings only once. An exact time would repeat this one for each row of a logger.
+        is_early = numbers[0] <= self.precision.latest
+        place = f"on {self._text(int(numbers[0]))[:10]}" if is_early else "centuries ahead, and hide all newer values"
+        return (
+            f"the times of {self._count(len(numbers))} look like {_UNIT_WORDS[unit]} since 1970, but this cluster "
+            f"counts {_UNIT_WORDS[self.precision]}, so they would be stored {place}. "
+            f"{_conversion(unit, self.precision)}, or pass datetimes, as from pandas.to_datetime(numbers, "
+            f"unit='{unit}', utc=True)"
+        )
+
+    def skipped_times(self) -> str | None:
+        changes = self.times.clock_changes
+        if changes is None or not len(changes.skipped):
+            return None
+        time = int(self.times.values[changes.skipped[0]])
+        winter = offset_before_gap(time // self.precision.per_second, self.zone) or "+01:00"
+        return (
+            f"the local times of {self._count(len(changes.skipped))} do not exist, because the clocks skip them on "
+            f"{self._text(time)[:10]}. These rows would be stored after the change of the clocks. If the logger has "
+            f"no summer time, give its zone, as in Session(..., time_zone='{winter}') or frame.tz_localize('{winter}')"
+            f". {_ENDS_OF_INTERVALS}"
+        )
+
+    def guessed_hours(self) -> str | None:
+        changes = self.times.clock_changes
+        if changes is None or not changes.is_guessed:
+            return None
+        day = self._text(int(self.times.values[changes.repeated[0]]))[:10]
+        return (
+            f"the local times of {self._count(len(changes.repeated))} exist twice, because the clocks go back on "
+            f"{day}. The rows are not in the order of time, so some may be stored in the wrong hour. Pass them in the "
+            "order in which they were measured, or with their offsets from UTC"
+        )
+
+    def collisions(self, count: int, series: str, rivals: Rows) -> str:
+        """`rivals` are the rows that have the device and the time of the example."""
+        time = int(self.times.values[rivals[0]])
+        return (
+            f"{self._count(count)} would be overwritten by later rows with the same time, such as {series} at "
+            f"{self._text(time)}. Only the last value of each time is kept. {self._remedy(time, rivals)}"
+        )
+
+    def _remedy(self, time: int, rivals: Rows) -> str:
+        rests_ns, changes = self.times.rests_ns, self.times.clock_changes
+        if rests_ns is not None and (finer := unit_that_keeps_apart(rests_ns[rivals].tolist(), self.precision)):
+            return advice_on_unit(self.precision, finer, "write them")
+        if changes is not None:
+            if np.isin(rivals, changes.skipped).any():
+                return "The clocks skip an hour there: give the zone of the logger"
+            if np.isin(rivals, changes.repeated).any():
+                return (
+                    "The clocks repeat an hour there. Pass the rows in the order in which they were measured, or with "
+                    "their offsets from UTC"
+                )
+            if ends_repeated_hour(time // self.precision.per_second, self.zone):
+                return f"The hour that the clocks repeat ends there. {_ENDS_OF_INTERVALS}"
+            if other := zone_that_repeats(time // self.precision.per_second, self.zone):
+                return f"Some clocks repeat an hour there. Give the zone of the logger, such as time_zone='{other}'"
+        return (
+            "If the rows are of different sensors, give each sensor its own device, as with insert_table(table, "
+            "device='sensor', prefix=...). If the last value is the right one, remove the earlier rows"
+        )
+
+    def _count(self, count: int) -> str:
+        total = len(self.times.values)
+        return f"{count:,} of {total:,} {plural(total, 'row')}"
+
+    def _text(self, time: int) -> str:
+        return exact_time_text(time, self.zone, self.precision) or str(time)
+
+
+def _conversion(unit: str, cluster: Precision) -> str:
+    given_ns, wanted_ns = UNITS_NS[unit], UNITS_NS[cluster]
+    if given_ns > wanted_ns:
+        return f"Multiply by {given_ns // wanted_ns:,}"
+    return f"Divide by {wanted_ns // given_ns:,}"
