@@ -82,8 +82,8 @@ class Decoder:
         for row, record in enumerate(records):
             if record.time is not None:
                 stated.add(row, record.time_form, record.time)
-        times, is_stated, unreadable = stated.read(arrivals)
-        for row, text in unreadable.items():
+        times, is_stated, notices = stated.read(arrivals)
+        for row, text in notices.items():
             decoded.remarks.note(positions[row], About.WRONG_TIME, messages[positions[row]].topic, text)
         is_stated = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
 

@@ -14,6 +14,7 @@ from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
+from iotdb_cluster.client.tables.local_times import is_skipped, offset_before_gap
 from iotdb_cluster.client.tables.time_units import unit_of
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
@@ -79,31 +80,44 @@ class StatedTimes:
         self._by_form[form][row] = text if text.isascii() else ascii(text)
 
     def read(self, arrivals: Times) -> tuple[Times, Mask, dict[int, str]]:
-        """The time of each row, a mask of the rows that have one, and a notice for each time that cannot be read."""
-        times, is_read, unreadable = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
+        """Return the time of each row, a mask of the rows that have one, and notices by row.
+
+        A row gets a notice if its time cannot be read, or is a local time that does not exist.
+        """
+        times, is_read, notices = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
         for form, texts in self._by_form.items():
             rows = np.fromiter(texts, np.intp, len(texts))
             if form is not None:
-                times[rows], is_bad = self._read(form, list(texts.values()), arrivals[rows])
+                times[rows], is_bad, skipped = self._read(form, list(texts.values()), arrivals[rows])
                 is_read[rows] = ~is_bad
+                for place, winter in skipped.items():
+                    notices[int(rows[place])] = (
+                        f"the local time '{shown(texts[rows[place]])}' does not exist, because the clocks skip it. "
+                        f"If the device has no summer time, pass --time-zone={winter}"
+                    )
             for row in rows[~is_read[rows]].tolist():
-                unreadable[row] = (
+                notices[row] = (
                     f"'{shown(texts[row])}' cannot be read as a time, {_GETS_ARRIVAL}; see --time-format and --time-key"
                 )
-        return times, is_read, unreadable
+        return times, is_read, notices
 
-    def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray]:
+    def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray, dict[int, str]]:
+        """Return the times, a mask of the unreadable ones, and the offset of winter time for each skipped one."""
         column = pa.array(texts, pa.string())
         reader = TimeReader(UTC, form, self._precision)
         times, is_bad = reader.read(column)
         if not reader.is_local or self._zone is UTC:
-            return times, is_bad
+            return times, is_bad, {}
         times = times.copy()
         # The times without an offset are those that depend on the zone.
         elsewhere, _ = TimeReader(_OTHER_ZONE, form, self._precision).read(column)
+        skipped = {}
         for row in np.flatnonzero((times != elsewhere) & ~is_bad).tolist():
+            moment = _NAIVE_1970 + timedelta(seconds=int(times[row]) // self._precision.per_second)
+            if is_skipped(moment, self._zone):
+                skipped[row] = offset_before_gap(round(moment.replace(tzinfo=self._zone).timestamp()), self._zone)
             times[row] = self._from_local(int(times[row]), int(arrivals[row]))
-        return times, is_bad
+        return times, is_bad, skipped
 
     def _from_local(self, local: int, arrival: int) -> int:
         """When the clocks are set back, an hour comes twice. Take the time that is nearer to the arrival.

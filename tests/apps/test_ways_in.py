@@ -1,0 +1,263 @@
+"""One table for every way in: the same awkward times and values go through each, and each has a stated outcome.
+
+A way stores the rows correctly, warns, refuses, or does what the specification of its protocol says. No way may lose
+or change a value without one of these.
+"""
+
+import itertools
+import math
+import re
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from iotdb_cluster import Error, Session
+from iotdb_cluster.apps.mqtt.session import SubscriberSession
+from iotdb_cluster.client.internal_session import TransferSession
+from iotdb_cluster.errors import ClusterError
+from tests.apps.gateway.rig import gateway
+from tests.apps.ways_in import DATABASE, GAP, WAYS, ZONE, Doors
+from tests.nodes.rig import one_node
+
+pytestmark = pytest.mark.slow
+
+
+@dataclass(frozen=True)
+class Outcome:
+    points: list
+    """The times and values that the series has afterwards."""
+    warning: str = ""
+    refusal: str = ""
+    specification: str = ""
+    """The rule of the protocol that explains why these points are stored without a warning."""
+
+
+def stored(points):
+    return Outcome(points)
+
+
+def warned(pattern, points):
+    return Outcome(points, warning=pattern)
+
+
+def refused(pattern, points=()):
+    return Outcome(list(points), refusal=pattern)
+
+
+def specified(rule, points):
+    return Outcome(points, specification=rule)
+
+
+CANNOT_SAY = None
+"""The way has no means to express such rows."""
+
+
+@dataclass(frozen=True)
+class Case:
+    rows: list
+    usual: Outcome
+    others: dict
+    """The ways whose outcome is not the usual one. A key has their names between spaces."""
+    series_type: str = ""
+    """The type of a series that exists before."""
+
+    def outcome_of(self, way):
+        return next((outcome for names, outcome in self.others.items() if way in names.split()), self.usual)
+
+
+def ms(*parts):
+    return round(datetime(*parts, tzinfo=UTC).timestamp() * 1000)
+
+
+def local(day, *clocks):
+    return [datetime.fromisoformat(f"{day} {clock}") for clock in clocks]
+
+
+def numbered(times):
+    return [(time, number + 0.5) for number, time in enumerate(times)]
+
+
+def at_steps(*values):
+    return [(T + 60_000 * number, value) for number, value in enumerate(values)]
+
+
+T = ms(2025, 3, 5, 8)
+HALF_HOUR = 1_800_000
+ONLY_NUMBERS = "insert_columns rest"
+NO_LOCAL_TIMES = f"{ONLY_NUMBERS} line_protocol"
+LAST_WINS = "a series has one value for each time, and the last one counts"
+FIRST_HOUR = "a local time that exists twice is the first one, as for Python's datetimes and in IoTDB's SQL"
+
+FAST = numbered(datetime(2025, 3, 5, 8, tzinfo=UTC) + timedelta(microseconds=500 * step) for step in range(4))
+FAST_KEPT = [(T, 1.5), (T + 1, 3.5)]
+SPRING = numbered(local("2025-03-30", "01:30", "02:00", "02:30"))
+SPRING_SHIFTED = numbered(ms(2025, 3, 30, 0, 30) + HALF_HOUR * step for step in range(3))
+AUTUMN = numbered(local("2025-10-26", "01:30", "02:00", "02:30", "02:00", "02:30", "03:00"))
+AUTUMN_RIGHT = numbered(ms(2025, 10, 25, 23, 30) + HALF_HOUR * step for step in range(6))
+SECONDS = numbered([T // 1000, T // 1000 + 60])
+NANOSECONDS = numbered([T * 10**6, (T + 60_000) * 10**6])
+TWO_MINUTES = at_steps(0.5, 1.5)
+LARGE = 2**53 + 1
+QUOTES = 'it\'s "ok", größer'
+
+
+def autumn_with(*values):
+    """The points of the autumn night, where None is a half hour without one."""
+    return [(time, value) for (time, _), value in zip(AUTUMN_RIGHT, values, strict=True) if value is not None]
+
+
+CASES = {
+    "clean rows": Case(TWO_MINUTES, stored(TWO_MINUTES), {}),
+    "an exact copy of a row": Case(
+        [(T, 0.5), (T, 0.5)], stored([(T, 0.5)]), {"import_csv": warned("repeated with the same value", [(T, 0.5)])}
+    ),
+    "two values for one time": Case(
+        [(T, 0.5), (T + 1, 1.5), (T, 2.5)],
+        warned("1 of 3 rows would be overwritten.*its own device", [(T, 2.5), (T + 1, 1.5)]),
+        {
+            "insert_row insert_statement line_protocol rest": specified(LAST_WINS, [(T, 2.5), (T + 1, 1.5)]),
+            "mqtt": warned("replaces the value of an earlier message", [(T, 2.5), (T + 1, 1.5)]),
+            "import_csv": refused("1 of 3 rows would be overwritten"),
+        },
+    ),
+    "times finer than the cluster's unit": Case(
+        FAST,
+        warned("2 of 4 rows would be overwritten.*timestamp_precision: us", FAST_KEPT),
+        {
+            ONLY_NUMBERS: CANNOT_SAY,
+            "insert_row insert_statement line_protocol": specified(
+                f"finer digits are cut off, and {LAST_WINS}", FAST_KEPT
+            ),
+            "mqtt": warned("replaces the value of an earlier message.*send finer times", FAST_KEPT),
+            "import_csv": refused("2 of 4 rows would be overwritten.*timestamp_precision: us"),
+        },
+    ),
+    "local times that do not exist": Case(
+        SPRING,
+        warned(r"of (2 of 3 rows|1 of 1 row) do not exist.*time_zone='\+01:00'", SPRING_SHIFTED),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_statement import_csv": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
+            "mqtt": warned(r"do(es)? not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
+        },
+    ),
+    "an autumn night": Case(
+        AUTUMN,
+        stored(AUTUMN_RIGHT),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(0.5, 3.5, 4.5, None, None, 5.5)),
+            "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 3.5, 4.5, 5.5)),
+        },
+    ),
+    "an autumn night, newest first": Case(
+        AUTUMN[::-1],
+        stored(AUTUMN_RIGHT),
+        {
+            NO_LOCAL_TIMES: CANNOT_SAY,
+            "insert_row insert_statement": specified(FIRST_HOUR, autumn_with(0.5, 1.5, 2.5, None, None, 5.5)),
+            "mqtt": warned("replaces the value of an earlier message", autumn_with(0.5, None, None, 1.5, 2.5, 5.5)),
+        },
+    ),
+    "the second hour, marked by fold": Case(
+        [(AUTUMN[3][0].replace(fold=1), 3.5)],
+        stored([AUTUMN_RIGHT[3]]),
+        {f"{NO_LOCAL_TIMES} typed_arrays data_frame series arrow_table insert_statement mqtt import_csv": CANNOT_SAY},
+    ),
+    "seconds": Case(
+        SECONDS,
+        warned("look like seconds since 1970.*on 1970-01-21. Multiply by 1,000", SECONDS),
+        {
+            "insert_statement line_protocol rest": specified("the request or the cluster states the unit", SECONDS),
+            "mqtt import_csv": stored(TWO_MINUTES),
+        },
+    ),
+    "nanoseconds": Case(
+        NANOSECONDS,
+        refused("it looks like nanoseconds"),
+        {"mqtt import_csv": stored(TWO_MINUTES)},
+    ),
+    "a missing value": Case(at_steps(0.5, GAP, 2.5), stored([(T, 0.5), (T + 120_000, 2.5)]), {}),
+    "NaN": Case(
+        at_steps(0.5, math.nan),
+        stored(at_steps(0.5, "NaN")),
+        {
+            "data_frame series line_protocol mqtt import_csv": specified("NaN marks a gap there", [(T, 0.5)]),
+            "dbapi": refused("SQL has no literal for nan"),
+        },
+    ),
+    "an integer that a DOUBLE would round": Case(
+        at_steps(LARGE),
+        refused("round"),
+        {
+            "typed_lists typed_arrays": refused("is DOUBLE, the tablet has INT64 values"),
+            "mqtt": warned("v__integer takes values of", []),
+        },
+        "DOUBLE",
+    ),
+    "an integer beyond 2^53": Case(at_steps(LARGE), stored(at_steps(LARGE)), {}),
+    "a number beyond the range of FLOAT": Case(
+        at_steps(1e300),
+        refused("FLOAT"),
+        {
+            "insert_row insert_rows dbapi insert_statement import_csv": specified(
+                "values travel as text, and such a text is an infinite FLOAT, as in IoTDB", at_steps(math.inf)
+            ),
+            "mqtt": warned("v__number takes values of", []),
+        },
+        "FLOAT",
+    ),
+    "a string with quotes": Case(at_steps(QUOTES), stored(at_steps(QUOTES)), {}),
+}
+
+_NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def doors(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("ways")
+    with one_node(directory, enable_auto_create_schema=True) as node:
+        nodes = [node.client_address]
+        with (
+            Session(nodes, dialect="current", time_zone=ZONE) as session,
+            TransferSession(nodes, dialect="2020", time_zone=ZONE) as importer,
+            closing(SubscriberSession(nodes, dialect="2020")) as subscriber,
+            gateway(nodes) as http,
+        ):
+            session.execute(f"CREATE DATABASE root.{DATABASE}")
+            yield Doors(session, importer, subscriber, http, directory)
+
+
+def points_of(doors, device):
+    if f"{device}.v" not in doors.importer.paths(device):
+        return []
+    rows = doors.importer.query(f"SELECT v FROM {device}")
+    return [(time, "NaN" if isinstance(value, float) and math.isnan(value) else value) for time, value in rows]
+
+
+@pytest.mark.parametrize(
+    ("name", "way"), [(name, way) for name, case in CASES.items() for way in WAYS if case.outcome_of(way)]
+)
+def test_a_way_in_has_the_stated_outcome(doors, name, way):
+    case, device = CASES[name], f"root.{DATABASE}.d{next(_NUMBERS)}"
+    expected = case.outcome_of(way)
+    if case.series_type:
+        doors.session.create_timeseries(f"{device}.v", case.series_type)
+    warnings, refusal = "", ""
+    try:
+        warnings = "\n".join(WAYS[way](doors, device, case.rows))
+    except (ClusterError, Error) as error:
+        refusal = str(error)
+    seen = Outcome(points_of(doors, device), warnings, refusal)
+    assert (expected.points, bool(expected.warning), bool(expected.refusal)) == (
+        seen.points,
+        bool(warnings),
+        bool(refusal),
+    ), seen
+    assert re.search(expected.warning, warnings) and re.search(expected.refusal, refusal), seen
+
+
+def test_the_table_names_only_ways_that_exist():
+    assert {way for case in CASES.values() for names in case.others for way in names.split()} <= set(WAYS)
