@@ -177,7 +177,7 @@ class Roster:
         if node is None or successor not in self.membership.learners:
             raise ChangeRunning(f"node {successor} is not a learner yet: try again when it is")
         remaining = len(set(self.staying) - predecessors) + 1
-        if remaining < self.table.replica_num:
+        if remaining < min(self.table.replica_num, len(self.staying)):
             raise MetadataRefused(
                 f"{node} replaces several nodes, and {remaining} nodes are too few for {self.table.replica_num} "
                 "replicas: add a node, or lower the number of replicas"

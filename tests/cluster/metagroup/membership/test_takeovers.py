@@ -72,6 +72,10 @@ def test_a_refused_takeover_removes_nobody(state, error, words):
     assert state.roster == unchanged.roster
 
 
+def test_a_node_is_replaced_in_a_cluster_that_has_fewer_nodes_than_replicas():
+    assert (NEW, 20) == after(joined(10, members=(10, 20)), TAKEOVER).roster.staying
+
+
 def test_a_cluster_of_an_earlier_format_records_no_successor():
     state = MetaState(roster=roster_of(10, 20, 30), format=FORMAT_10)
     assert isinstance(applied(state, addition(state, 10))[1], Unsupported)
