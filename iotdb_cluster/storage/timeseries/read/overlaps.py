@@ -21,6 +21,22 @@ def by_device(parts: Positions) -> tuple[Positions, Mask]:
     return order, is_overlapped
 
 
+def overlaps_any(parts: Positions, others: Positions) -> Mask:
+    """True for each part whose times overlap those of one of the other parts of its device."""
+    if not len(others):
+        return np.zeros(len(parts), np.bool_)
+    both = np.concatenate((others, parts))
+    # With ranks in place of times, a device and a time fit into one number, which sorts by the device first.
+    times, ranks = np.unique(both[:, (FIRST, LAST)].ravel(), return_inverse=True)
+    firsts, lasts = (both[:, (DEVICE,)] * len(times) + ranks.reshape(-1, 2)).T
+    count = len(others)
+    # Each other part that ends before a part has also begun before the end of that part.
+    begun = np.sort(firsts[:count]).searchsorted(lasts[count:], "right")
+    ended = np.sort(lasts[:count]).searchsorted(firsts[count:], "left")
+    overlaps: Mask = begun > ended
+    return overlaps
+
+
 class Overlaps:
     """For a table of parts and the result of `by_device`. `files` are its first sources, and memory follows."""
 

@@ -1,6 +1,6 @@
 """Tests the condition of a scan: by the statistics of files where they decide, and otherwise row by row.
 
-A condition may test several columns, so it needs whole rows. Use it only on parts that share no row with another one
+A condition may test several columns, so it needs whole rows. Test rows only on parts that share no row with another one
 (`DatabaseReader.may_share_rows`), or on merged rows.
 """
 
@@ -16,13 +16,34 @@ from iotdb_cluster.storage.columns.filters import compare_column, may_compare
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import NUMBERS
-from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, END, FIRST, LAST, NO_PARTS, Chunk, FileSource
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    CHUNK,
+    END,
+    FIRST,
+    LAST,
+    NO_PARTS,
+    SOURCE,
+    Chunk,
+    FileSource,
+)
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.overlaps import overlaps_any
 from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns
 from iotdb_cluster.types.devices import Condition, MeasurementTest
 from iotdb_cluster.types.schema import DataType
 
 _COMPARABLE_TYPES = {bool: (DataType.BOOLEAN,), int: NUMBERS, float: NUMBERS, bytes: (DataType.TEXT,)}
+
+_TESTED_SHARE = 4
+"""Shared parts without statistics are tested in advance if statistics rule out so many times as many rows."""
+
+
+class _Verdicts(NamedTuple):
+    """What statistics say about some parts. Each table has a row for each term, and a column for each part."""
+
+    may_hold: Mask
+    is_unknown: Mask
 
 
 class _ColumnTest(NamedTuple):
@@ -60,27 +81,66 @@ class RowFilter:
         return runs_of(chunk, self.passing_rows(reader, chunk))
 
     def candidates(
-        self, reader: DatabaseReader, parts: Positions, must_stay: Callable[[Positions], Mask] | None = None
+        self, reader: DatabaseReader, parts: Positions, is_shared: Callable[[Positions], Mask] | None = None
     ) -> Positions:
-        """Leave out the parts of files in which no row can pass. By default, those that may share rows stay."""
-        must_stay = must_stay or reader.may_share_rows
-        kept = [own[self._may_pass(file, own) | must_stay(own)] for file, own in reader.files(parts)]
-        return np.concatenate([*kept, reader.in_memory(parts)])
+        """Leave out the parts of files in which no row can pass. Parts that share rows must be given together.
 
-    def _may_pass(self, file: FileSource, parts: Positions) -> Mask:
+        `is_shared` tells the parts whose own cells do not decide that. By default, these are all that may share rows.
+        """
+        files = list(reader.files(parts))
+        in_memory = reader.in_memory(parts)
+        parts = np.concatenate([*(own for _, own in files), in_memory])
+        unknown = np.ones((len(self._terms), len(in_memory)), np.bool_)
+        verdicts = [*(self._judge(file, own) for file, own in files), _Verdicts(unknown, unknown)]
+        may_hold, is_unknown = (np.concatenate(each, axis=1) for each in zip(*verdicts, strict=True))
+        is_kept = may_hold.all(axis=0)
+        (shared,) = (is_shared or reader.may_share_rows)(parts).nonzero()
+        if not is_kept[shared].all():
+            is_kept[shared] = self._may_pass_together(reader, parts[shared], may_hold[:, shared], is_unknown[:, shared])
+        is_kept[len(parts) - len(in_memory) :] = True
+        kept: Positions = parts[is_kept]
+        return kept
+
+    def _judge(self, file: FileSource, parts: Positions) -> _Verdicts:
         bounds = {key: file.bounds(parts, key) for key in self.keys}
-        may_pass = np.ones(len(parts), np.bool_)
-        for tests in self._terms:
-            may_hold = np.zeros(len(parts), np.bool_)
+        may_hold, is_unknown = np.zeros((2, len(self._terms), len(parts)), np.bool_)
+        for term, tests in enumerate(self._terms):
             for key, test in tests:
                 own = bounds[key]
-                may_hold |= own.is_unknown
+                is_unknown[term] |= own.is_unknown
                 if test.op is None:
-                    may_hold[own.places] = True
+                    may_hold[term, own.places] = True
                 elif len(own.places):
-                    may_hold[own.places] |= may_compare(test.op, own.least, own.greatest, key[1], test.constant)
-            may_pass &= may_hold
-        return may_pass
+                    may_hold[term, own.places] |= may_compare(test.op, own.least, own.greatest, key[1], test.constant)
+        return _Verdicts(may_hold | is_unknown, is_unknown)
+
+    def _may_pass_together(self, reader: DatabaseReader, parts: Positions, may_hold: Mask, is_unknown: Mask) -> Mask:
+        """Tell which of some parts that share rows may have a cell of a row that passes.
+
+        Each term of such a row holds for a cell in some part, and that part overlaps all others with a cell of the row.
+        So a part is needed only if, for each term, it overlaps a part in which the term may hold. A part that stays
+        may lose a neighbour that overwrites some of its rows. But no cell of these rows fulfils one of the terms, so
+        they fail with and without the neighbour.
+
+        Late rows often lie in memory, or in parts that are too small for statistics. Such a part can overlap months of
+        its device. So its values are tested, if that costs little compared with what it can save.
+        """
+        rows = parts[:, END] - parts[:, BEGIN]
+        (untested,) = is_unknown.any(axis=0).nonzero()
+        if _TESTED_SHARE * rows[untested].sum() <= rows[~may_hold.all(axis=0)].sum():
+            untested = untested[np.lexsort((parts[untested, BEGIN], parts[untested, CHUNK], parts[untested, SOURCE]))]
+            tested = [self._holds_anywhere(chunk) for chunk in reader.chunks(parts[untested])]
+            may_hold[:, untested] = np.concatenate([may_hold[:, :0], *tested], axis=1)
+        return reduce(and_, (overlaps_any(parts, parts[of_term]) for of_term in may_hold))
+
+    def _holds_anywhere(self, chunk: Chunk) -> Mask:
+        """For each term and each part of a chunk, tell whether any stored cell fulfils the term, even a hidden one."""
+        stored = zip(self.keys, chunk.source.columns(chunk.number, self.keys, keep=True), strict=True)
+        low, high = int(chunk.parts[:, BEGIN].min()), int(chunk.parts[:, END].max())
+        columns = {key: column.slice(low, high) for key, column in stored if column is not None}
+        begins, ends = chunk.parts[:, BEGIN] - low, chunk.parts[:, END] - low
+        passing = [_any_holds(tests, columns, high - low).nonzero()[0] for tests in self._terms]
+        return np.array([rows.searchsorted(begins) < rows.searchsorted(ends) for rows in passing])
 
 
 def runs_of(chunk: Chunk, rows: Positions) -> Positions:
