@@ -98,9 +98,67 @@ def test_a_short_range_does_not_displace_a_long_one(plant):
 def test_a_late_row_costs_only_its_window(plant):
     plant.insert(PUMP, [42], 7)
     assert [(40, 49)] == plant.refresh()
+    assert [] == plant.refresh()
     plant.flush()
     assert [(40, 49)] == plant.refresh()
     assert [] == plant.refresh()
+
+
+@pytest.fixture
+def long_plant(monkeypatch):
+    plant = Plant(monkeypatch)
+    for first in range(0, 1_000, 100):
+        plant.fill(range(first, first + 100, 2))
+    plant.refresh(0, 999)
+    return plant
+
+
+def test_each_of_many_scattered_late_rows_costs_its_window_once(long_plant):
+    for start in range(0, 1_000, 30):
+        long_plant.insert(PUMP, [start + 3], 7)
+        assert [(start, start + 9)] == long_plant.refresh(0, 999)
+    assert [] == long_plant.refresh(0, 999)
+    assert [(13, 19)] == long_plant.refresh(13, 999)
+
+
+def test_twelve_late_rows_at_once_cost_twelve_windows(long_plant):
+    starts = range(40, 1_000, 80)
+    long_plant.insert(PUMP, [start + 3 for start in starts], 7)
+    assert [(start, start + 9) for start in starts] == long_plant.refresh(0, 999)
+    assert [] == long_plant.refresh(0, 999)
+
+
+def test_late_rows_in_very_many_windows_are_computed_in_few_pieces(long_plant):
+    long_plant.insert(PUMP, range(3, 1_000, 20), 7)
+    assert len(long_plant.refresh(0, 999)) <= 3
+    assert [] == long_plant.refresh(0, 999)
+
+
+def test_many_late_rows_within_one_file_are_computed_in_few_pieces(monkeypatch):
+    plant = Plant(monkeypatch)
+    plant.fill(range(0, 1_000, 2))
+    plant.refresh(0, 999)
+    plant.insert(PUMP, range(43, 1_000, 80), 7)
+    assert len(plant.refresh(0, 999)) <= 3
+    assert [] == plant.refresh(0, 999)
+
+
+def test_late_rows_stay_finished_while_new_rows_arrive(plant):
+    plant.insert(PUMP, [15, 42, 77], 7)
+    plant.refresh()
+    for time in range(100, 400):
+        plant.insert(PUMP, [time])
+    assert [(100, 399)] == plant.refresh(0, 399)
+
+
+def test_a_late_row_that_changes_in_memory_is_computed_again(plant):
+    for value in (7, 8, 7):
+        plant.insert(PUMP, [42], value)
+        assert [(40, 49)] == plant.refresh()
+    plant.remove(DeletePlan(42, "root.sg", 42), [42])
+    assert [(40, 49)] == plant.refresh()
+    plant.insert(PUMP, [42], 7)
+    assert [(40, 49)] == plant.refresh()
 
 
 def test_a_late_row_counts_if_it_was_flushed_between_two_refreshes(plant):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from iotdb_cluster.server.query.scan.finished_windows import _MemoryWindows
 from tests.sim.stories.run import play
 from tests.sim.stories.story import KINDS, Story
 
@@ -22,11 +23,21 @@ def passed_story(seed):
 
 
 @pytest.mark.timeout(4_200)
-def test_the_fixed_stories_pass_and_reach_every_kind_of_event():
+def test_the_fixed_stories_pass_and_reach_every_kind_of_event(monkeypatch):
+    unchanged_counts = [0]
+    changed_since = _MemoryWindows.changed_since
+
+    def counting(memory, earlier):
+        changed = changed_since(memory, earlier)
+        unchanged_counts.append(len({*memory.starts.tolist()} - {*changed.tolist()}))
+        return changed
+
+    monkeypatch.setattr(_MemoryWindows, "changed_since", counting)
     reached = set()
     for seed in LANDING_SEEDS:
         reached.update(*passed_story(seed).meetings.triples())
     assert set(KINDS) == reached
+    assert max(unchanged_counts) >= 3, "no panel has remembered several windows with late rows in memory"
 
 
 @pytest.mark.long

@@ -71,6 +71,18 @@ def test_a_panel_forgets_a_row_that_is_deleted_before_its_flush():
     )
 
 
+def test_a_panel_sees_each_change_of_scattered_late_rows_in_memory():
+    check(
+        Setup(has_dashboard=True),
+        Write("root.a", ("d", "e"), ("s INT32",), (0, 40, 90)),
+        Flush(),
+        Write("root.a", ("d",), ("s INT32",), (20, 40, 60, 70)),
+        Write("root.a", ("d",), ("s INT32",), (40, 60), values=1),
+        Delete("root.a", (60, 60)),
+        Write("root.a", ("d",), ("s INT32",), (60,), values=1),
+    )
+
+
 def test_a_panel_sees_a_widening_although_other_devices_have_both_types():
     check(
         Setup(has_dashboard=True),

@@ -2,17 +2,20 @@
 
 A dashboard asks the same again and again, with a range that moves. Its refresh then computes only the two ends.
 No write and no job has to tell this cache anything: each reader compares what it sees with what a page came from.
+That includes the rows in memory, of which a page keeps a digest for each window. So a late row costs its window once.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import filterfalse
 from typing import NamedTuple
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.device_pages import DevicePage, joined_pages
-from iotdb_cluster.storage.columns.values import text_bytes_of
+from iotdb_cluster.storage.columns.values import Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.read.database_reader import Dependency
+from iotdb_cluster.storage.timeseries.read.memory_digests import Digests
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
 from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.types.devices import Aggregation
@@ -24,8 +27,15 @@ _MOST_FILES = 2_048
 _MOST_PAGES = 32
 """A question keeps so many pages: those of one long range, or of screens with different ranges."""
 
-_SPANS_OF_A_PAGE = 2
-"""Only the longest unchanged spans of a page count, because each gap between two has the fixed cost of a page."""
+_SPANS_WITHOUT_FILES, _MOST_SPANS = 4, 16
+"""Changes may cut a page into so many spans: the first number, and one more for each file, up to the second number.
+
+Each gap between two spans decodes a row group of each device. So within few files, a handful of gaps cost as much as
+the whole page.
+"""
+
+_SPANS_AMONG_TOO_MANY = 2
+"""Among more spans than that, only the longest ones count, and the windows between them are computed in one piece."""
 
 _MOST_GAPS = 4
 """A page ends after so many computed gaps. Each may take as long as a page, and a request has a time limit."""
@@ -38,17 +48,32 @@ _OBJECT_BYTES = 300
 """About the memory of a device in a key without its name, and that of a dependency, a column or a function."""
 
 
+class _MemoryWindows(NamedTuple):
+    """The windows that have rows in memory: their ascending starts, and a digest of the rows in each."""
+
+    starts: Times
+    digests: Digests
+
+    def changed_since(self, earlier: "_MemoryWindows") -> Times:
+        """Return the starts of the windows whose rows differ between the two states of memory."""
+        common, own, theirs = np.intersect1d(self.starts, earlier.starts, assume_unique=True, return_indices=True)
+        unchanged = common[self.digests[own] == earlier.digests[theirs]]
+        return np.setdiff1d(np.union1d(self.starts, earlier.starts), unchanged, assume_unique=True)
+
+    def between(self, first: int, last: int) -> "_MemoryWindows":
+        is_kept = (first <= self.starts) & (self.starts <= last)
+        return _MemoryWindows(self.starts[is_kept], self.digests[is_kept])
+
+
 class _KnownPage(NamedTuple):
     page: DevicePage
-    finished: Sequence[Span]
-    """Ascending spans of whole windows in which memory had no row. The other rows of the page do not count."""
+    span: Span
+    """The whole windows that the page has finished. Its other rows do not count."""
     dependencies: frozenset[Dependency]
     """Those that reached into `span` when the page was read."""
+    memory: _MemoryWindows
+    """What memory had within `span` then."""
     size_bytes: int
-
-    @property
-    def span(self) -> Span:
-        return self.finished[0][0], self.finished[-1][1]
 
 
 class _Piece(NamedTuple):
@@ -71,43 +96,47 @@ class FinishedWindows:
         self._limits = limits
         self._compute = compute
         self._key, self._key_bytes = _key_of(pages, aggregation, limits)
+        end_of_files = self._start_of(self._reader.timeline.files.max_time) + aggregation.width - 1
+        self._finished = self._whole_windows([(self._scan.first, min(self._scan.last, end_of_files))])
+        """The whole windows of the scan up to the end of the files, as one span or none. Later ones still fill up."""
 
     def page(self) -> DevicePage:
         """Return the first page of the scan, and remember it for the next request."""
-        scan = self._scan
-        in_files = self._spans_without_memory()
+        memory = self._windows_in_memory()
         known: Sequence[_KnownPage] = self._reader.results.get(self._key) or ()
-        page = self._page_of(self._pieces(known, in_files))
-        if len(page.counts) == len(scan.devices):
-            self._remember(page, in_files, known)
+        page = self._page_of(self._pieces(known, memory))
+        if len(page.counts) == len(self._scan.devices):
+            self._remember(page, memory, known)
         return page
 
-    def _spans_without_memory(self) -> list[Span]:
-        """Find the longest spans of the scan in which memory has no row of its devices."""
-        first = self._scan.first
-        last = min(self._scan.last, self._start_of(self._reader.timeline.files.max_time) + self._aggregation.width - 1)
-        times = self._reader.times_in_memory(first, last)
+    def _windows_in_memory(self) -> _MemoryWindows:
+        """Find the finished windows in which memory has rows of the scan's devices."""
+        first, last = self._finished[0] if self._finished else (0, -1)
+        times, digests = self._reader.digests_in_memory(first, last)
         if not len(times):
-            return self._longest_windows([(first, last)])
+            return _MemoryWindows(times, digests)
         # The difference of two i64 may overflow. Read as u64, the result is correct.
-        distances = np.diff(times).view(np.uint64)
-        wide = np.flatnonzero(distances > self._aggregation.width)
-        widest = wide[distances[wide].argsort()[-_SPANS_OF_A_PAGE:]]
-        between = [(int(times[at]) + 1, int(times[at + 1]) - 1) for at in widest]
-        return self._longest_windows([(first, int(times[0]) - 1), *between, (int(times[-1]) + 1, last)])
+        offsets = (times - np.int64(first)).view(np.uint64) % np.uint64(self._aggregation.width)
+        starts, begins = np.unique(times - offsets.view(np.int64), return_index=True)
+        return _MemoryWindows(starts, np.add.reduceat(digests, begins))
 
-    def _valid_spans(self, known: _KnownPage, in_files: Sequence[Span]) -> list[Span]:
-        """Find the windows of a page that the reader would compute from the same files and deletions."""
-        wanted = intersection(known.finished, in_files)
+    def _valid_spans(self, known: _KnownPage, memory: _MemoryWindows) -> list[Span]:
+        """Find the windows of a page that the reader would compute from the same files, deletions and memory."""
+        wanted = intersection([known.span], self._finished)
         if not wanted:
             return []
-        changed = known.dependencies ^ self._reader.dependencies(*known.span)
-        unchanged = spans_without((dependency.first, dependency.last) for dependency in changed)
-        return self._longest_windows(intersection(wanted, unchanged))
+        dependencies = known.dependencies ^ self._reader.dependencies(*known.span)
+        changed = [(dependency.first, dependency.last) for dependency in dependencies]
+        starts = memory.between(*wanted[0]).changed_since(known.memory.between(*wanted[0]))
+        changed += [(start, start + self._aggregation.width - 1) for start in starts.tolist()]
+        spans = self._whole_windows(intersection(wanted, spans_without(changed)))
+        if len(spans) > min(_MOST_SPANS, _SPANS_WITHOUT_FILES + len(known.dependencies)):
+            return sorted(spans, key=lambda span: span[1] - span[0])[-_SPANS_AMONG_TOO_MANY:]
+        return spans
 
-    def _pieces(self, known_pages: Sequence[_KnownPage], in_files: Sequence[Span]) -> Iterator[_Piece]:
+    def _pieces(self, known_pages: Sequence[_KnownPage], memory: _MemoryWindows) -> Iterator[_Piece]:
         """Divide the range of the scan at borders of windows."""
-        valid = [_Piece(*span, known.page) for known in known_pages for span in self._valid_spans(known, in_files)]
+        valid = [_Piece(*span, known.page) for known in known_pages for span in self._valid_spans(known, memory)]
         first = self._scan.first
         for piece in sorted(valid, key=lambda piece: piece.first):
             if first < piece.first:
@@ -142,17 +171,21 @@ class FinishedWindows:
         text_bytes = sum(text_bytes_of(column.values) for page in pages for column in page.columns.values())
         return cells <= self._limits.cells and text_bytes <= self._limits.text_bytes
 
-    def _remember(self, page: DevicePage, in_files: Sequence[Span], older: Sequence[_KnownPage]) -> None:
+    def _remember(self, page: DevicePage, memory: _MemoryWindows, older: Sequence[_KnownPage]) -> None:
         covered = self._scan.first, self._scan.last if page.resume is None else page.resume - 1
-        finished = self._longest_windows(intersection([covered], in_files))
-        if not finished:
+        finished = self._whole_windows(intersection([covered], self._finished))
+        if not finished or self._reader.timeline.is_long(*finished[0], _MOST_FILES):
             return
-        span = finished[0][0], finished[-1][1]
-        if self._reader.timeline.is_long(*span, _MOST_FILES):
-            return
+        (span,) = finished
         dependencies = self._reader.dependencies(*span)
-        newest = _KnownPage(page, finished, dependencies, page.size_bytes + _OBJECT_BYTES * len(dependencies))
-        self._keep([newest, *(known for known in older if not _has_most_of(covered, known.span))])
+        memory = memory.between(*span)
+        size_bytes = page.size_bytes + _OBJECT_BYTES * len(dependencies) + memory.starts.nbytes + memory.digests.nbytes
+
+        def is_superseded(known: _KnownPage) -> bool:
+            is_needed_next = page.resume is not None and page.resume <= known.span[1]
+            return _has_most_of(covered, known.span) and not is_needed_next
+
+        self._keep([_KnownPage(page, span, dependencies, memory, size_bytes), *filterfalse(is_superseded, older)])
 
     def _keep(self, known_pages: Sequence[_KnownPage]) -> None:
         """Replace the pages of the question by those of the first ones that fit."""
@@ -167,12 +200,11 @@ class FinishedWindows:
         if kept:
             cache.put(self._key, kept, size_bytes)
 
-    def _longest_windows(self, spans: Iterable[Span]) -> list[Span]:
-        """Cut some spans down to their whole windows, and return the longest ones in ascending order."""
+    def _whole_windows(self, spans: Iterable[Span]) -> list[Span]:
+        """Cut some spans down to their whole windows, and leave out those that have none."""
         width = self._aggregation.width
         whole = [(self._start_of(first + width - 1), self._start_of(last + 1) - 1) for first, last in spans]
-        longest = sorted(whole, key=lambda span: span[1] - span[0])[-_SPANS_OF_A_PAGE:]
-        return sorted((first, last) for first, last in longest if first <= last)
+        return [(first, last) for first, last in whole if first <= last]
 
     def _start_of(self, time: int) -> int:
         return time - (time - self._aggregation.origin) % self._aggregation.width

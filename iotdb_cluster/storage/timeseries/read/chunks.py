@@ -181,7 +181,7 @@ class BlockSource:
     """A block in memory. It is its only chunk."""
 
     def __init__(self, block: MemoryBlock, widened: WidenedSeries = NONE_WIDENED) -> None:
-        self._stored = block.rows
+        self.stored = block.rows
         self._widened = widened
         self.clean = block.clean
         self._index = block.index
@@ -191,18 +191,18 @@ class BlockSource:
     @cached_property
     def block(self) -> DeviceRows:
         """The rows in the present types of their series. Only a query that reads their values pays for that."""
-        return self._widened.convert(self._stored)
+        return self._widened.convert(self.stored)
 
     @cached_property
     def _times(self) -> Times:
-        return self._stored.times.astype(TIME, copy=False)
+        return self.stored.times.astype(TIME, copy=False)
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
-        own, wanted = _common(self._stored.devices, devices)
+        own, wanted = _common(self.stored.devices, devices)
         parts = np.zeros((len(own), NO_PARTS.shape[1]), np.int64)
         parts[:, DEVICE] = wanted
-        parts[:, END] = self._stored.ends[own]
-        parts[:, BEGIN] = parts[:, END] - self._stored.counts[own]
+        parts[:, END] = self.stored.ends[own]
+        parts[:, BEGIN] = parts[:, END] - self.stored.counts[own]
         parts[:, NUMBER] = own
         parts[:, WHOLE] = 1
         parts[:, FIRST] = self._index.first[own]

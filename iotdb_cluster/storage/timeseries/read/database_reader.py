@@ -42,6 +42,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
 )
 from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, Hits, deletion_lookup
+from iotdb_cluster.storage.timeseries.read.memory_digests import ChosenRows, Digests, row_digests
 from iotdb_cluster.storage.timeseries.read.overlaps import Overlaps, by_device
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch, Timeline
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
@@ -234,13 +235,24 @@ class DatabaseReader:
 
     def times_in_memory(self, first: int, last: int) -> Times:
         """The ascending times of the rows in memory within a range. Deleted rows may count."""
-        found = [np.empty(0, TIME)]
+        times = [block.times(0)[rows] for block, rows, _ in self._rows_in_memory(first, last)]
+        return np.sort(np.concatenate([np.empty(0, TIME), *times]))
+
+    def digests_in_memory(self, first: int, last: int) -> tuple[Times, Digests]:
+        """Like `times_in_memory`, with a digest of each row. See `memory_digests`."""
+        chosen = self._rows_in_memory(first, last)
+        return row_digests(ChosenRows(block.stored, block.clean, rows, devices) for block, rows, devices in chosen)
+
+    def _rows_in_memory(self, first: int, last: int) -> Iterator[tuple[BlockSource, Positions, Positions]]:
+        """The blocks that reach into a range, with their rows in it, and the position of the device of each row."""
         for block in self._blocks:
             if block.min_time <= last and first <= block.max_time:
                 parts = between(block.parts_of(self.devices), first, last)
-                times = block.times(0)[ranges(parts[:, BEGIN], parts[:, END] - parts[:, BEGIN])]
-                found.append(times[(first <= times) & (times <= last)])
-        return np.sort(np.concatenate(found))
+                counts = parts[:, END] - parts[:, BEGIN]
+                rows = ranges(parts[:, BEGIN], counts)
+                times = block.times(0)[rows]
+                is_within = (first <= times) & (times <= last)
+                yield block, rows[is_within], parts[:, DEVICE].repeat(counts)[is_within]
 
     def _begin_table(self, first: int, last: int, files: Sequence[DataFile] | None) -> None:
         files = self.timeline.whole(first, last).files if files is None else files
