@@ -78,5 +78,10 @@ def test_an_array_of_a_fixed_length_is_no_numeric():
         assert [(1.5,)] == read(rows)
 
 
+def test_the_refusal_of_current_time_names_what_to_use():
+    with closing(Engine(session=None)) as engine, pytest.raises(PgError, match="use localtime or now"):
+        engine.execute(parse("SELECT current_time")).__enter__()
+
+
 if __name__ == "__main__":
     FILE.write_text("\n".join(postgres_lines()) + "\n")

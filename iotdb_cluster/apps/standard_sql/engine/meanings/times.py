@@ -58,6 +58,9 @@ _FRACTION_SCALES = {"epoch": 6, "second": 6, "millisecond": 3, "microsecond": 0,
 
 _ONLY_TIMES = "to_char formats only times: use round(value, digits) for a number"
 
+_LOCAL_TYPES = {"current_date": "DATE", "localtimestamp": "TIMESTAMP", "localtime": "TIME"}
+"""The functions that give the current time in the zone of the session, with their types."""
+
 _LONG_UNITS = ("century", "centuries", "millennium", "millennia")
 
 _SHORT_UNITS = {
@@ -76,9 +79,14 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
         name = function_name(node)
         if name in ("current_timestamp", "transaction_timestamp", "statement_timestamp", "clock_timestamp"):
             return cast(exp.Literal.string(now.isoformat()), "TIMESTAMPTZ")
-        if name in ("current_date", "localtimestamp"):
+        if name == "current_time":
+            raise unsupported(
+                "current_time is a time of day with a zone, which is not supported: use localtime or now()"
+            )
+        if name in _LOCAL_TYPES:
             instant = cast(exp.Literal.string(now.isoformat()), "TIMESTAMPTZ")
-            return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
+            local = cast(instant, "TIMESTAMP") if name == "localtime" else instant
+            return cast(local, _LOCAL_TYPES[name])
         return node
 
     for function in find_all(tree, exp.Anonymous):
