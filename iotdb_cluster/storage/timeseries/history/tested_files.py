@@ -34,6 +34,9 @@ def record_key(file: DataFile) -> bytes:
     """Return a digest of all that the test depends on: the decoder, the bytes, and what the catalog says about them.
 
     No period has such a key, so a checksum from another replica cannot pass for a record.
+
+    The key does not name the test itself. A release that makes the test stricter must add something to the key,
+    because the files that have passed the earlier test would otherwise never meet the new one.
     """
     content = [file.digest.hex(), file.block_checks, file.rows, file.min_time, file.max_time, file.series]
     text = json.dumps([pa.__version__, *content])
