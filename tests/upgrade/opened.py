@@ -26,7 +26,7 @@ class Opened(Scene):
         self.expected = as_printed_now(json.loads(files.pop("content.json")), self.format)
         super().__init__(len({path.partition("/")[0] for path in files}))
         # The invariants of Raft need the whole history of a group.
-        self.watch.attach = lambda member, incarnation: None
+        self.watch.attach = lambda member, incarnation, **options: None
         for node in self.nodes:
             node.has_other_disk = True
             node.moves = MoveSettings()
