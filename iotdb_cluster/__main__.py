@@ -32,6 +32,7 @@ from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.lasting_objects import lasting_objects
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.option_defaults import CONFIGURED
@@ -135,8 +136,9 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
     # A crash, such as from a bad sector under a mapped file, ends the process at once. This prints the stack first.
     faulthandler.enable()
     set_up_logging(configuration.settings)
-    from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
-    from iotdb_cluster.server.node.process import run_node
+    with lasting_objects():
+        from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+        from iotdb_cluster.server.node.process import run_node
 
     log = structlog.get_logger()
     for notice in configuration.notices:
