@@ -22,6 +22,7 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 from zlib_ng import zlib_ng
 
+from iotdb_cluster.storage.columns.arrow_arrays import TICKS_FIELD
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     HOURS_KEY,
@@ -54,23 +55,33 @@ _PAGE_TIME = re.compile(rb"\x80[\x01\x02]\x04[\x80-\xff]{0,2}[\x00-\x7f]([\x80-\
 def write_model(disk: Disk, plan: FilePlan, rows: SortedRows, *, has_random_times: bool) -> DataFile:
     """Write a file with the node's own code. Its pages get no checksums, which a copy would have to compute again.
 
-    Random times are not compressed. That would save little, and hide the first time of each page.
+    The first time of each page must be found in the file's bytes. So ticks always have the unit 1, regular times get
+    LZ4 instead of zstd, and random times are not compressed, which would save little.
     """
     writer = pq.ParquetWriter
 
     def for_copies(*arguments: object, **options: Any) -> pq.ParquetWriter:
         options["write_page_checksum"] = False
-        if has_random_times:
-            codecs = options["compression"]
-            if isinstance(codecs, str):
-                codecs = dict.fromkeys([*options["column_encoding"], *options["use_dictionary"]], codecs)
-            options["compression"] = codecs | {"time": "none"}
+        codecs = options["compression"]
+        if isinstance(codecs, str):
+            codecs = dict.fromkeys([*options["column_encoding"], *options["use_dictionary"]], codecs)
+        time_column = f"time.{TICKS_FIELD}" if f"time.{TICKS_FIELD}" in codecs else "time"
+        options["compression"] = codecs | {time_column: "none" if has_random_times else "lz4"}
         return writer(*arguments, **options)
 
-    with patch.object(pq, "ParquetWriter", for_copies):
+    with (
+        patch.object(pq, "ParquetWriter", for_copies),
+        patch("iotdb_cluster.storage.timeseries.parquet.writer.to_ticks", lambda times, _precision: (times, 1)),
+    ):
         written = write_data_file(disk, plan, rows)
     assert written is not None, "a model has rows"
     return written[0]
+
+
+def times_in(path: Path) -> NDArray[np.int64]:
+    """Read the timestamp of each row of a model file, or of one of its copies."""
+    times: NDArray[np.int64] = pq.ParquetFile(path).read(["time"]).flatten().column(0).cast("int64").to_numpy()
+    return times
 
 
 class ModelFile:
@@ -110,7 +121,7 @@ class ModelFile:
         for start, end in column_blocks:
             is_time[start:end] = False
         starts = np.flatnonzero(is_time)
-        row_times = pq.ParquetFile(path).read(["time"])["time"].cast("int64").unique().to_numpy()
+        row_times = np.unique(times_in(path))
         starts = starts[np.isin(numbers[starts], row_times)]
         return starts[:, None] + np.arange(8), numbers[starts]
 

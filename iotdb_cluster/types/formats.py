@@ -159,6 +159,7 @@ class Feature(Enum):
     COPIES_IN_STEPS = FORMAT_10, "replicas that are incomplete until the last step of their copy"
 
     TAKEOVERS = FORMAT_11, "replacements in which the new node never votes beside the old one"
+    COMPACT_ENCODINGS = FORMAT_11, "data files with time units, scaled registers and scaled 32-bit floats"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

@@ -38,15 +38,20 @@ def write(settings, database):
     """The levels are eighths, so their sums do not depend on the order of additions."""
     random = np.random.default_rng(1)
     columns = {
-        "time": np.arange(ROWS) * 60_000,
+        "time": np.arange(ROWS) * 60_000 + random.integers(0, 60, ROWS) * 1_000,
         "level": pa.array(random.integers(-8_000, 8_000, ROWS) / 8, mask=random.random(ROWS) < 0.1),
         "cents": random.normal(20, 5, ROWS).round(2).astype(np.float32),
+        "register": random.integers(-30_000, 30_000, ROWS) * 0.1,
+        "widened": random.normal(20, 5, ROWS).round(2).astype(np.float32).astype(np.float64),
+        "computed": random.normal(20, 5, ROWS),
         "odd": pa.array(np.resize([2.0**63, -(2.0**63), np.nan, np.inf, -0.0, 5e-324, 1.7e308], ROWS)),
         "limit64": np.full(ROWS, 2.0**63),
         "whole": random.integers(-(2**63), 2**63, ROWS),
         "running": random.random(ROWS) < 0.5,
         "note": [f"Tür {row % 100}" for row in range(ROWS)],
     }
+    for name in ("register", "widened"):
+        columns[name][::1_000] = [np.nan, -0.0, np.inf, -np.inf, 1 / 3]
     with connect(settings) as session:
         session.insert_tablet(f"root.{database}.d", pa.table(columns))
         session.execute("FLUSH")
@@ -82,3 +87,9 @@ def test_a_store_goes_from_x86_to_arm_and_back(arm, tmp_path):
 def test_arm_computes_the_checksums_that_replicas_compare(arm):
     files = ["tests/upgrade/test_period_bytes.py", "tests/upgrade/test_summary_bytes.py"]
     assert " passed" in Machine(arm, PROJECT).python("-m", "pytest", "-p", "no:cacheprovider", *files)
+
+
+def test_arm_returns_the_values_of_data_files_bit_for_bit(arm):
+    files = ["tests/upgrade/test_data_file_bytes.py", "tests/storage/timeseries/test_compact_encodings.py"]
+    options = ["-p", "no:cacheprovider", "-k", "not other_tools"]
+    assert " passed" in Machine(arm, PROJECT).python("-m", "pytest", *options, *files)

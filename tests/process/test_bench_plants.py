@@ -8,6 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from bench.plants.history import History
+from bench.plants.model_file import times_in
 from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, A, C, D
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY, read_index
@@ -15,7 +16,7 @@ from iotdb_cluster.storage.timeseries.parquet.hours import read_hours
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table
 from iotdb_cluster.storage.timeseries.parquet.usable import content_steps
-from iotdb_cluster.types.formats import FORMAT_10
+from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
 
 SMALL = replace(A, devices=3, fields=2, files_ms=(12 * HOUR_MS,))
 
@@ -30,9 +31,9 @@ def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
         verify_file(disk, file.name, file)
 
     path = history.directory / file.name
-    table, metadata = pq.read_table(path), pq.read_metadata(path)
+    metadata = pq.read_metadata(path)
     times = np.arange(file.min_time, file.max_time + 1, plant.step_ms)
-    assert np.array_equal(np.tile(times, 3), table["time"].cast("int64"))
+    assert np.array_equal(np.tile(times, 3), times_in(path))
     assert file.min_time == metadata.row_group(0).column(1).statistics.min_raw
 
     index = read_index(metadata, file.size)
@@ -47,11 +48,12 @@ def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", [C, replace(D, fields=40)])
-def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, tmp_path):
-    history = History(plant, 1, tmp_path / DATABASE, FORMAT_10, is_past=True)
+@pytest.mark.parametrize("file_format", [FORMAT_10, FORMAT_11])
+def test_a_node_accepts_built_tiles_and_files_of_random_times(plant, file_format, tmp_path):
+    history = History(plant, 1, tmp_path / DATABASE, file_format, is_past=True)
     file = history.files[0]
     assert plant.reports_by_exception != file.is_tile
     with closing(RealDisk(tmp_path.parent, read_only=True)) as disk:
         list(content_steps(disk, tmp_path.name, file))
-    times = pq.read_table(history.directory / file.name, columns=["time"])["time"].cast("int64").to_numpy()
+    times = times_in(history.directory / file.name)
     assert np.isin(plant.points(0, 0, END_MS - DAY_MS, END_MS)[0], times).all()

@@ -322,6 +322,20 @@ def tiles_of_format_10(session, turn):
         session.execute(f"DELETE FROM root.tiled.wide.w00{turn} WHERE time = {first + day_ms}")
 
 
+def files_of_format_11(session, turn):
+    """Enough rows in irregular whole seconds for ticks: registers, 32-bit floats, integers alone, and sparse rows."""
+    times = [60_000 * (600 * turn + at) + 1_000 * (at * at % 47) for at in range(600)]
+    counts = [2_000 + 3 * at + at % 5 for at in range(600)]
+    registers = [count * 0.1 for count in counts]
+    widened = [float(np.float32(count / 100)) for count in counts]
+    registers[7:10] = widened[17:20] = float("inf"), -0.0, 1 / 3
+    roots = [count**0.5 for count in counts]
+    names = ["register", "widened", "root2"]
+    session.insert_tablet("root.ticks.plc", names, ["DOUBLE"] * 3, times, [registers, widened, roots])
+    session.insert_tablet("root.ticks_only.meter", ["n"], ["INT64"], times, [counts])
+    session.insert_rows([("root.ticks_sparse.d", times[at], [f"s{at % 40}"], [widened[at]]) for at in range(600)])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -356,3 +370,5 @@ if __name__ == "__main__":
                 session.execute("ORDER HISTORY")
                 if kept == "ordered":
                     tiles_of_format_10(session, turn)
+            if number >= 11:
+                files_of_format_11(session, turn)

@@ -21,6 +21,9 @@ from iotdb_cluster.types.schema import DataType
 _OFFSET = np.dtype(np.int32)
 CELL_FIELDS = ("measurement", "value")
 SCALED_FIELDS = ("scaled", "plain")
+TICKS_FIELD = "ticks"
+TICKS_TYPE = pa.struct([pa.field(TICKS_FIELD, pa.int64(), nullable=False)])
+"""The type of timestamps that were divided by a unit. Other tools would turn a bare integer into a wrong date."""
 
 ARROW: dict[DataType, Any] = {
     DataType.BOOLEAN: pa.bool_(),
@@ -54,6 +57,11 @@ def times_to_arrow(times: Times, precision: Precision) -> Any:
     return pa.Array.from_buffers(time_type(precision), len(times), [None, _buffer(times)])
 
 
+def ticks_to_arrow(ticks: Times) -> Any:
+    """Convert divided timestamps to an array of `TICKS_TYPE`."""
+    return pa.StructArray.from_arrays([column_to_arrow(Column(ticks), DataType.INT64)], fields=list(TICKS_TYPE))
+
+
 def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
     """A dictionary array with a device name for each position."""
     texts = _text_array([name.encode() for name in names], None, binary=False)
@@ -79,10 +87,13 @@ def scaled_to_arrow(scaled: Column, plain: Column, data_type: DataType) -> Any:
 
 
 def field_from_arrow(chunked: Any, data_type: DataType) -> Column:
-    """Convert the one field that was read of a column of `scaled_type`. Raise `MalformedInput` for another type."""
+    """Convert the one field that was read of a column of scaled values or ticks.
+
+    Raise `MalformedInput` if the column has another type.
+    """
     kind = chunked.type
     if not pa.types.is_struct(kind) or kind.field(0).type != ARROW[data_type]:
-        raise MalformedInput(f"a column of scaled decimals has the type {kind}")
+        raise MalformedInput(f"a column of scaled numbers has the type {kind}")
     return _column(_whole(chunked).field(0), data_type)
 
 

@@ -32,7 +32,7 @@ class StoreSettings:
     statistics_rows: int = 512
     """A device with so many rows in a row group has statistics there. They take up to 64 bytes for each series."""
     scaled_rows: int = 512
-    """A file whose first row group has so many rows stores decimals as integers. In fewer, that would save nothing."""
+    """A file whose first row group has so many rows gets scaled decimals and ticks. Fewer rows would gain nothing."""
     hour_points: int = 32
     """A part has hourly statistics if its series have so many points an hour. They take about 5 bytes a series."""
     hours_per_day: int = 24

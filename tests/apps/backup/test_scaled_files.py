@@ -43,4 +43,13 @@ def test_other_tools_get_the_values_or_an_error(server, backup, tmp_path):
     server.run("publish", tmp_path / "copy")
     (file,) = (tmp_path / "copy").glob("root.plant/*/*.parquet")
     assert repr(VALUES) == repr(pq.read_table(file)["v"].to_pylist())
+    assert TIMES == pq.read_table(file)["time"].cast("int64").to_pylist()
     assert "struct<scaled" in server.refusal("import", backup)
+
+
+def test_import_takes_no_ticks_for_timestamps(server, tmp_path):
+    with server.session() as session:
+        session.insert_tablet("root.plant.d", ["n"], ["INT64"], TIMES, [TIMES])
+    server.run("backup", tmp_path / "backup")
+    (file,) = (tmp_path / "backup").rglob("*.parquet")
+    assert "it has no time. Nothing was written" in server.refusal("import", file)

@@ -42,7 +42,10 @@ def overwritten_value_wins(patch, is_active):
 
 
 def wrong_scale(patch, is_active):
-    _plant(patch, writer, "split", is_active, lambda right, column, digits: right(column, digits and digits + 1))
+    def split(right, column, digits, *formula):
+        return right(column, digits and digits + 1, *formula)
+
+    _plant(patch, writer, "split", is_active, split)
 
 
 FAULTS = [dropped_column, dropped_last_row, overwritten_value_wins, wrong_scale]

@@ -8,7 +8,7 @@ from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.timeseries.parquet import compact_columns, reader
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
-from iotdb_cluster.storage.timeseries.parquet.decimals import split
+from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, split
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
@@ -88,7 +88,7 @@ def test_deleted_and_replaced_values_stay_hidden(shared):
 def test_any_choice_of_rows_has_the_bits_that_were_stored(numbers, valid, dtype, rows):
     stored = Column(np.array(numbers, dtype), valid)
     is_hidden = np.array([False, False, True, False])
-    found = compact_decimals(*split(stored, 2), 2, np.dtype(dtype)).without(is_hidden).where(rows)
+    found = compact_decimals(*split(stored, 2), Scaling(2), np.dtype(dtype)).without(is_hidden).where(rows)
     expected = stored.without(is_hidden).where(rows)
     assert expected.valid.tolist() == found.valid.tolist()
     assert expected.values[expected.valid].tobytes() == found.values[found.valid].tobytes()
@@ -97,7 +97,7 @@ def test_any_choice_of_rows_has_the_bits_that_were_stored(numbers, valid, dtype,
 def test_the_bits_of_a_row_without_a_value_take_no_room():
     scaled = Column(np.array([2**62, 2051, 2052] * 1000), np.array([False, True, True] * 1000))
     plain = Column(np.zeros(3000), np.zeros(3000, np.bool_))
-    assert compact_decimals(scaled, plain, 2, np.dtype(np.float64)).size_bytes < 3 * 3000
+    assert compact_decimals(scaled, plain, Scaling(2), np.dtype(np.float64)).size_bytes < 3 * 3000
 
 
 def test_times_may_span_all_of_int64():

@@ -7,7 +7,15 @@ import pytest
 
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.parquet.decimals import DIGITS_MAX, digits_for, split, unscale, with_plain
+from iotdb_cluster.storage.timeseries.parquet.decimals import (
+    DIGITS_MAX,
+    Formula,
+    Scaling,
+    scaling_for,
+    split,
+    unscale,
+    with_plain,
+)
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
 from iotdb_cluster.types.schema import DataType
@@ -43,14 +51,16 @@ def bytes_per_point(bench):
 
 @pytest.mark.parametrize("dtype", [np.float32, np.float64])
 @pytest.mark.parametrize("digits", range(DIGITS_MAX + 1))
-def test_any_bits_survive_any_digits(dtype, digits):
+@pytest.mark.parametrize("formula", Formula)
+def test_any_bits_survive_any_scaling(dtype, digits, formula):
     random = np.random.default_rng(digits)
     any_bits = np.frombuffer(random.bytes(8_000), dtype)
-    values = np.concatenate([any_bits, np.array(ODD, dtype), walk(1_000, digits).astype(dtype)])
+    decimals = walk(1_000, digits)
+    values = np.concatenate([any_bits, np.array(ODD, dtype), decimals.astype(dtype), decimals.astype(np.float32)])
     valid = random.random(len(values)) < 0.9
-    scaled, plain = split(Column(values, valid), digits)
+    scaled, plain = split(Column(values, valid), digits, formula)
     assert scaled.valid.any() and not (scaled.valid & plain.valid).any()
-    found = with_plain(Column(unscale(scaled.values, digits, values.dtype), scaled.valid), plain)
+    found = with_plain(Column(unscale(scaled.values, digits, values.dtype, formula), scaled.valid), plain)
     assert valid.tolist() == found.valid.tolist()
     assert values[valid].tobytes() == found.values[valid].tobytes()
 
@@ -72,7 +82,20 @@ def test_any_bits_survive_any_digits(dtype, digits):
     ids=["whole", "three", "float", "ramp", "a few longer", "noise", "two values", "200 values", "long runs", "NaN"],
 )
 def test_the_digits_are_those_that_most_values_need(values, expected):
-    assert expected == digits_for(Column(values))
+    scaling = scaling_for(Column(values), list(Formula), has_dictionary=True)
+    assert (None if expected is None else Scaling(expected, Formula.QUOTIENT)) == scaling
+
+
+def test_few_values_are_scaled_if_their_column_has_no_dictionary():
+    column = Column(np.random.default_rng(1).choice(walk(200), ROWS))
+    assert Scaling(2) == scaling_for(column, list(Formula), has_dictionary=False)
+
+
+def test_a_dictionary_with_many_entries_loses_to_scaling():
+    """Its codes alone would be smaller than the differences."""
+    random = np.random.default_rng(1)
+    column = Column(random.choice(random.integers(0, 2_000, 300) / 100, 1_500))
+    assert Scaling(2) == scaling_for(column, list(Formula), has_dictionary=True)
 
 
 @pytest.mark.parametrize(("data_type", "dtype"), [(F, np.float32), (D, np.float64)])

@@ -181,7 +181,9 @@ def test_only_devices_with_enough_points_have_hours(bench_over, decoded):
 def test_other_readers_of_parquet_skip_the_hours(with_and_without):
     bench = with_and_without[0]
     table = pq.read_table(io.BytesIO(bench.disk.read(bench.data_paths[0])), page_checksum_verification=True)
-    assert np.tile(TIMES, len(DEVICES)).tolist() == table["time"].cast("int64").to_pylist()
+    index = bench.indexes[0]
+    times = table.flatten()["time.ticks"].to_numpy() * np.repeat(index.time_units.units, index.row_groups)
+    assert np.tile(TIMES, len(DEVICES)).tolist() == times.tolist()
 
 
 # -- damage

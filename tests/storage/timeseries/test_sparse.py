@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.storage.columns import sparse
 from iotdb_cluster.storage.timeseries.parquet import writer
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_10, NEWEST_FORMAT
 from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.storage.timeseries.timeseries_model import block, comparable, read_all, tablet
@@ -58,14 +58,15 @@ def write_sparse(bench: Any, names: list[str], times: range) -> None:
 
 def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -> None:
     sizes = []
-    for columns in (100, 1_000):
-        bench = bench_over()
+    for columns, file_format in ((100, FORMAT_10), (1_000, FORMAT_10), (1_000, NEWEST_FORMAT)):
+        bench = bench_over(format=file_format)
         write_sparse(bench, wide_device(bench, columns), range(5_120))
         in_memory = bench.store.memory_bytes
         bench.flush()
         sizes.append((in_memory, sum(file.size for file in bench.store.snapshots.take().manifest.files)))
         assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
-    assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
+    # From format 11 on, these regular values compress so well that a narrow file is no yardstick for the footer.
+    assert all(newest <= wide < 2 * narrow for narrow, wide, newest in zip(*sizes, strict=True))
 
 
 def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(bench: Any) -> None:

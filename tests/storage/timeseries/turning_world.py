@@ -23,7 +23,8 @@ NAMES = [f"w{number}" for number in range(12)]
 
 def layouts(disk: Any) -> Counter[str]:
     files = [pq.read_metadata(io.BytesIO(disk.read(name))) for name in disk.files if name.endswith(".parquet")]
-    return Counter("sparse" if each.metadata[b"iotdb_cluster.format"].endswith(b"3") else "dense" for each in files)
+    versions = [footer.metadata[b"iotdb_cluster.format"].split()[-1] for footer in files]
+    return Counter("sparse" if version in (b"3", b"6") else "dense" for version in versions)
 
 
 class TurningWorld(World):

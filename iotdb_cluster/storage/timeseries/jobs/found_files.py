@@ -76,7 +76,10 @@ def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
         parquet = OpenedFile(pa.BufferReader(pa.py_buffer(disk.view(full_path))))
         index = index_in(disk, full_path, checksums.size)
         parquet.scan_contents()
-        precision = Precision(parquet.schema_arrow.field("time").type.unit)
+        if index.time_units is None:
+            precision = Precision(parquet.schema_arrow.field("time").type.unit)
+        else:
+            precision = index.time_units.precision
     except _FOOTER_ERRORS as error:
         raise Corruption(full_path, 0, str(error)) from error
     origin = read_origin(disk, full_path)

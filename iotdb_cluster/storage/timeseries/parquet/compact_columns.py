@@ -7,20 +7,20 @@ import numpy as np
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask, Rows
 from iotdb_cluster.storage.columns.values import Times, Values
-from iotdb_cluster.storage.timeseries.parquet.decimals import unscale
+from iotdb_cluster.storage.timeseries.parquet.decimals import Scaling, unscale
 
 
 class _Decimals(NamedTuple):
     """What the integers of a column of decimals stand for."""
 
-    digits: int
+    scaling: Scaling
     plain: Values
     """The values that could not be scaled, such as NaN and -0.0. They have the type of the column."""
     first_plain: int
     """This integer stands for the first of `plain`, the next one for the second. All scaled values lie below it."""
 
     def values_of(self, integers: Times) -> Values:
-        values = unscale(integers, self.digits, self.plain.dtype)
+        values = unscale(integers, self.scaling.digits, self.plain.dtype, self.scaling.formula)
         if len(self.plain):
             (rows,) = (integers >= self.first_plain).nonzero()
             values[rows] = self.plain[integers[rows] - self.first_plain]
@@ -60,16 +60,16 @@ class CompactColumn(Column):
         return integers if self._decimals is None else self._decimals.values_of(integers)
 
 
-def compact_decimals(scaled: Column, plain: Column | None, digits: int, dtype: np.dtype[Any]) -> CompactColumn:
+def compact_decimals(scaled: Column, plain: Column | None, scaling: Scaling, dtype: np.dtype[Any]) -> CompactColumn:
     """Join the two fields of a stored column. `plain` may be None if `scaled` has all rows."""
     if plain is None or scaled.valid is None:
-        return CompactColumn(CompactInts.of(scaled.values), _Decimals(digits, np.empty(0, dtype), 0))
+        return CompactColumn(CompactInts.of(scaled.values), _Decimals(scaling, np.empty(0, dtype), 0))
     is_plain = np.ones_like(scaled.valid) if plain.valid is None else plain.valid
     (plain_rows,) = is_plain.nonzero()
     # A row without a scaled value has any bits. It takes those of another row, so that it does not widen the range.
     integers = scaled.values.copy()
     np.copyto(integers, integers[scaled.valid.argmax()] if scaled.valid.any() else 0, where=~scaled.valid)
-    decimals = _Decimals(digits, plain.values[plain_rows], int(integers.max()) + 1)
+    decimals = _Decimals(scaling, plain.values[plain_rows], int(integers.max()) + 1)
     integers[plain_rows] = decimals.first_plain + np.arange(len(plain_rows))
     valid = scaled.valid | is_plain
     return CompactColumn(CompactInts.of(integers), decimals, None if valid.all() else valid)

@@ -1,10 +1,14 @@
 """Stores FLOAT and DOUBLE values with few decimal digits as integers, which compress several times as well.
 
-A value is stored as an integer only if dividing that by a power of ten gives the same bits again. All others, such as
-NaN and -0.0, are stored as they are. So the estimates here decide only the size of a file, never its values.
+A *scaling* is a number of digits and a formula that turns an integer back into a value. With two digits, the integer
+2130 stands for 21.3, or for 21.299999237060547 if the sensor sends 32-bit floats. The writer applies the formula to
+each integer, and stores the integer only if the result has the same bits as the value. All other values, such as NaN
+and -0.0, are stored as they are. So the estimates here decide only the size of a file, never its values.
 """
 
 import math
+from collections.abc import Sequence
+from enum import IntEnum
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -21,6 +25,9 @@ DIGITS_MAX = 9
 """The most digits after the decimal point."""
 
 _POWERS = np.array([float(10**digits) for digits in range(DIGITS_MAX + 1)])
+_EVERY_DIGITS = np.arange(DIGITS_MAX + 1)[:, np.newaxis]
+_USUAL_DIGITS_MAX = 4
+"""If a formula fits a whole sample with at most this many digits, the other formulas are not tried."""
 
 _SAMPLE_PLACES = np.sort(np.arange(128) * (5**0.5 - 1) / 2 % 1)
 """Where a column is sampled, as shares of its length. Equal steps could meet only the whole numbers of a ramp."""
@@ -34,6 +41,41 @@ _ODD_EXTRA_BITS = 8
 """A value that stays as it is interrupts the runs of nulls in both fields."""
 _RUN_BITS = 24
 """A run of equal values in a column with a dictionary."""
+_ENTRY_BITS = 40
+"""The compressed size of one entry of a dictionary."""
+
+
+class Formula(IntEnum):
+    """How a scaled integer `n` becomes a value. Data files store these numbers."""
+
+    QUOTIENT = 0
+    """`n / 10^digits`, which is what parsing a decimal number gives: 2301 becomes 230.1."""
+    PRODUCT = 1
+    """`n * 10^-digits`, which is how collectors scale a register: 2301 becomes 230.10000000000002."""
+    WIDENED = 2
+    """The quotient rounded to 32 bits, like the REAL of a PLC in a DOUBLE series: 2301 becomes 230.10000610351562."""
+
+
+class Scaling(NamedTuple):
+    """What the scaled integers of a column stand for."""
+
+    digits: int
+    formula: Formula = Formula.QUOTIENT
+
+    @property
+    def character(self) -> str:
+        """The character that names this scaling in the footer of a data file."""
+        return SCALING_CHARACTERS[(DIGITS_MAX + 1) * self.formula + self.digits]
+
+    @classmethod
+    def named(cls, character: str) -> "Scaling":
+        """Return the scaling that one of `SCALING_CHARACTERS` names."""
+        formula, digits = divmod(SCALING_CHARACTERS.index(character), DIGITS_MAX + 1)
+        return cls(digits, Formula(formula))
+
+
+SCALING_CHARACTERS = "0123456789abcdefghijklmnopqrst"
+"""Ten times the formula plus the digits, in base 36."""
 
 
 class ScaledColumn(NamedTuple):
@@ -55,10 +97,18 @@ def scale(values: Values, digits: int | Integers) -> Integers:
     return integers
 
 
-def unscale(integers: Values, digits: int | Integers, dtype: np.dtype[Any]) -> Values:
-    """The counterpart of `scale`. IEEE 754 defines each step, so all machines get the same bits."""
-    values: Values = np.divide(integers, _POWERS[digits], dtype=np.float64).astype(dtype, copy=False)
-    return values
+def unscale(
+    integers: Values, digits: int | Integers, dtype: np.dtype[Any], formula: Formula = Formula.QUOTIENT
+) -> Values:
+    """Turn scaled integers back into values. IEEE 754 defines each step, so all machines get the same bits."""
+    values: Values
+    if formula is Formula.PRODUCT:
+        values = np.multiply(integers, 1 / _POWERS[digits], dtype=np.float64)
+    else:
+        values = np.divide(integers, _POWERS[digits], dtype=np.float64)
+    if formula is Formula.WIDENED:
+        values = values.astype(np.float32)
+    return values.astype(dtype, copy=False)
 
 
 def bits_of(values: Values) -> NDArray[np.signedinteger[Any]]:
@@ -66,18 +116,18 @@ def bits_of(values: Values) -> NDArray[np.signedinteger[Any]]:
     return values.view(f"i{values.itemsize}")
 
 
-def _is_exact(values: Values, integers: Integers, digits: int | Integers) -> Mask:
-    is_exact: Mask = bits_of(unscale(integers, digits, values.dtype)) == bits_of(values)
+def _is_exact(values: Values, integers: Integers, digits: int | Integers, formula: Formula) -> Mask:
+    is_exact: Mask = bits_of(unscale(integers, digits, values.dtype, formula)) == bits_of(values)
     return is_exact
 
 
-def split(column: Column, digits: int | None) -> ScaledColumn:
+def split(column: Column, digits: int | None, formula: Formula = Formula.QUOTIENT) -> ScaledColumn:
     """Divide a column into its two fields. With None for `digits`, all values stay as they are."""
     rows = len(column.values)
     if digits is None:
         return ScaledColumn(Column(np.zeros(rows, np.int64), np.zeros(rows, np.bool_)), column)
     integers = scale(column.values, digits)
-    is_scaled = _is_exact(column.values, integers, digits)
+    is_scaled = _is_exact(column.values, integers, digits, formula)
     is_plain = ~is_scaled
     if column.valid is not None:
         is_scaled &= column.valid
@@ -94,50 +144,73 @@ def with_plain(unscaled: Column, plain: Column) -> Column:
     return Column(unscaled.values, None if valid.all() else valid)
 
 
-def digits_for(column: Column) -> int | None:
-    """The digits with which a column is smallest. None if it is smaller without scaling."""
-    values = column.values if column.valid is None else column.values[column.valid]
+def present_values(column: Column) -> Values:
+    """Return the values of a column without its empty cells."""
+    return column.values if column.valid is None else column.values[column.valid]
+
+
+def scaling_for(column: Column, formulas: Sequence[Formula], *, has_dictionary: bool) -> Scaling | None:
+    """Choose the scaling with which a column is smallest. Return None if it is smaller without scaling.
+
+    `has_dictionary` says whether the values that are not scaled would be stored in a dictionary.
+    """
+    values = present_values(column)
     if not len(values):
         return None
-    estimate = estimate_digits(values)
+    estimate = estimate_digits(values, formulas)
     if estimate.bits > _WORTHWHILE_SHARE * 8 * values.itemsize:
         return None
     # Counting the different values takes longer than scaling them. The small sample often has enough of them.
-    if estimate.loses_to_dictionary(len(set(values[_places_in(values)].tolist()))):
+    if has_dictionary and estimate.loses_to_dictionary(len(set(values[sample_places(values)].tolist())), len(values)):
         distinct = distinct_if_few(values)
-        if distinct is not None and estimate.loses_to_dictionary(distinct):
+        if distinct is not None and estimate.loses_to_dictionary(distinct, len(values)):
             return None
-    return estimate.digits
+    return Scaling(estimate.digits, estimate.formula)
 
 
 class Estimate(NamedTuple):
-    """What a sample says about some values."""
+    """The best scaling for a sample of some values, and how well it compresses them."""
 
     digits: int
+    formula: Formula
     bits: float
-    """The size of one value with these digits."""
+    """The size of one value with this scaling."""
     changing: float
     """The share of the values that differ from the one before."""
 
-    def loses_to_dictionary(self, distinct: int) -> bool:
-        """True for a few distant values, and for long runs of one value."""
-        return min(math.log2(distinct), _RUN_BITS * self.changing) < self.bits
+    def loses_to_dictionary(self, distinct: int, count: int) -> bool:
+        """Tell whether a dictionary with `distinct` entries would store `count` values in fewer bits.
+
+        It does for a few distant values, and for long runs of one value.
+        """
+        code_bits = min(math.log2(distinct), _RUN_BITS * self.changing)
+        return code_bits + _ENTRY_BITS * distinct / count < self.bits
 
 
-def _places_in(values: Values) -> Integers:
+def sample_places(values: Values) -> Integers:
+    """Return the positions of a small sample that is spread over a non-empty array."""
     return (_SAMPLE_PLACES * len(values)).astype(np.int64)
 
 
-def estimate_digits(values: Values) -> Estimate:
-    """Find the digits with which the differences between values need the fewest bits. There must be a value."""
-    places = _places_in(values)
+def estimate_digits(values: Values, formulas: Sequence[Formula] = (Formula.QUOTIENT,)) -> Estimate:
+    """Find the scaling with which the differences between values need the fewest bits. There must be a value.
+
+    Among equally good formulas, the first one wins.
+    """
+    places = sample_places(values)
     sample, before = values[places], values[np.maximum(places - 1, 0)]
-    every = np.arange(DIGITS_MAX + 1)[:, np.newaxis]
-    integers = scale(sample, every)
-    delta_bits = np.log2(1 + np.abs(integers - scale(before, every))) + _DELTA_EXTRA_BITS
-    bits = np.where(_is_exact(sample, integers, every), delta_bits, 8 * values.itemsize + _ODD_EXTRA_BITS).mean(axis=1)
-    digits = int(bits.argmin())
-    return Estimate(digits, float(bits[digits]), np.count_nonzero(bits_of(sample) != bits_of(before)) / len(sample))
+    changing = np.count_nonzero(bits_of(sample) != bits_of(before)) / len(sample)
+    integers = scale(sample, _EVERY_DIGITS)
+    delta_bits = np.log2(1 + np.abs(integers - scale(before, _EVERY_DIGITS))) + _DELTA_EXTRA_BITS
+    estimates: list[Estimate] = []
+    for formula in formulas:
+        is_exact = _is_exact(sample, integers, _EVERY_DIGITS, formula)
+        bits = np.where(is_exact, delta_bits, 8 * values.itemsize + _ODD_EXTRA_BITS).mean(axis=1)
+        digits = int(bits.argmin())
+        estimates.append(Estimate(digits, formula, float(bits[digits]), changing))
+        if digits <= _USUAL_DIGITS_MAX and is_exact[digits].all():
+            break
+    return min(estimates, key=lambda estimate: estimate.bits)
 
 
 def distinct_if_few(values: Values) -> int | None:

@@ -1,4 +1,4 @@
-"""The layout of flushed Parquet files: columns, types, encodings, and our data in the footer.
+"""The layout of flushed Parquet files: columns, types, and our data in the footer.
 
 Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one for each measurement. DuckDB ignores
 upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
@@ -9,7 +9,10 @@ A sparse file has the same rows, but a column for each type instead. There, each
 the position of its measurement in the footer. So an empty cell takes no space.
 
 In a scaled file, each FLOAT and DOUBLE column is a struct with the fields `scaled` and `plain` (see `decimals.py`). The
-footer has the digits by which each row group of such a column is scaled.
+footer has the scaling of each row group of such a column.
+
+From format 11 on, `time` in scaled files and in large sparse files is a struct with the field `ticks`. The footer has
+the unit of the ticks in each row group (see `time_units.py`).
 """
 
 import json
@@ -26,14 +29,21 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW, CELL_FIELDS, SCALED_FIELDS, scaled_type, time_type
+from iotdb_cluster.storage.columns.arrow_arrays import (
+    ARROW,
+    CELL_FIELDS,
+    SCALED_FIELDS,
+    TICKS_FIELD,
+    TICKS_TYPE,
+    scaled_type,
+    time_type,
+)
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
-from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES
+from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, SCALING_CHARACTERS
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
@@ -41,32 +51,41 @@ from iotdb_cluster.types.schema import DataType
 
 DATA_FILE_FORMAT = "iotdb-cluster sealed"
 FIXED_COLUMNS = ("device", "time")
-COMPRESSION, SCALED_COMPRESSION = "lz4", "zstd"
-_BATCH_VALUES = 8_192
-"""Parquet encodes so many values at once. With its default of 1,024, numbers take a third longer."""
 
 _KEY = "iotdb_cluster."
 FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
 STATISTICS_KEY, DIGITS_KEY, HOURS_KEY = (_KEY + name for name in ("statistics", "digits", "hours"))
+TIME_UNITS_KEY = _KEY + "time_units"
 
 NOT_SCALED = "-"
 """Stands for the digits of a column that has no scaled values in a row group."""
 SEGMENT_HOURS_MAX = 1 << 20
 """No writer makes a segment with more hours. This limits the memory for a footer that lies."""
 
-_DELTA_TYPES = (DataType.INT32, DataType.INT64)
-
 Signature = tuple[tuple[str, DataType], ...]
 """Measurements and their types, sorted by name. All devices of a file share them."""
 
 
 class FileForm(IntEnum):
-    """How a file stores its values. The number is the version in its footer."""
+    """How a file stores its values. The number is the version in the footer of a file without ticks."""
 
     PLAIN = 2
     SPARSE = 3
     """It has a column for each type. The positions in `FileIndex.columns` only number the measurements."""
     SCALED = 4
+
+
+_VERSIONS_WITH_TICKS = {FileForm.SCALED: 5, FileForm.SPARSE: 6}
+_FORMS_BY_VERSION = {form.value: form for form in FileForm} | {
+    version: form for form, version in _VERSIONS_WITH_TICKS.items()
+}
+
+
+class TimeUnits(NamedTuple):
+    """What the ticks of a file stand for: a timestamp in `precision` is its ticks times the unit of its row group."""
+
+    precision: Precision
+    units: tuple[int, ...]
 
 
 class DevicePart(NamedTuple):
@@ -163,7 +182,9 @@ class FileIndex:
     """The rows of each bucket."""
     form: FileForm = FileForm.PLAIN
     digits: tuple[str, ...] = ()
-    """For each row group of a scaled file, a character for each measurement: its digits, or `NOT_SCALED`."""
+    """For each row group of a scaled file, a character for each measurement: its `Scaling`, or `NOT_SCALED`."""
+    time_units: TimeUnits | None = None
+    """None if the file stores timestamps instead of ticks."""
     leaves: tuple[int, ...] = ()
     """For each column of a scaled file, the position of its first field among Parquet's columns. Then their number."""
     hours: HourIndex | None = None
@@ -182,7 +203,8 @@ class FileIndex:
         """An estimate for the cache. Most files share their names with others."""
         offsets = 0 if self.hours is None else sum([segment.offsets.nbytes for segment in self.hours.segments])
         texts = sum(map(len, self.digits)) + sum(map(len, self.fills)) + 40 * len(self.encoded_bytes)
-        return 3_000 + 12 * len(self.devices) + 16 * self.part_starts.at(len(self.devices)) + offsets + texts
+        units = 0 if self.time_units is None else 40 * len(self.time_units.units)
+        return 3_000 + 12 * len(self.devices) + 16 * self.part_starts.at(len(self.devices)) + offsets + texts + units
 
     @property
     def is_sparse(self) -> bool:
@@ -270,12 +292,12 @@ class FileIndex:
         return list(zip(self.devices, parts.min_time[first].tolist(), parts.max_time[last].tolist(), strict=True))
 
 
-def column_names(measurements: Sequence[str]) -> list[str]:
+def column_names(measurements: Sequence[str], reserved: Iterable[str] = ()) -> list[str]:
     """A column name for each measurement: its own name, with a number if it would not be distinct.
 
     Parquet's writer names a field `COLUMN.FIELD`, so a column must not have such a name either.
     """
-    taken = {name.casefold() for name in FIXED_COLUMNS}
+    taken = {name.casefold() for name in (*FIXED_COLUMNS, *reserved)}
     field_endings = tuple([f".{each}" for each in SCALED_FIELDS])
     names: list[str] = []
     for measurement in measurements:
@@ -293,13 +315,16 @@ def columns_by_type(types: Iterable[DataType]) -> Signature:
     return tuple((data_type.name, data_type) for data_type in sorted(set(types)))
 
 
-def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision, form: FileForm) -> Any:
+def arrow_schema(
+    signature: Signature, binary: frozenset[str], precision: Precision, form: FileForm, *, has_ticks: bool
+) -> Any:
     """The Arrow schema of a file. TEXT measurements in `binary` get a binary column."""
     fields = [
         pa.field("device", pa.dictionary(pa.int32(), pa.string()), nullable=False),
-        pa.field("time", time_type(precision), nullable=False),
+        pa.field("time", TICKS_TYPE if has_ticks else time_type(precision), nullable=False),
     ]
-    for name, (measurement, data_type) in zip(column_names([m for m, _ in signature]), signature, strict=True):
+    names = column_names([m for m, _ in signature], [f"time.{TICKS_FIELD}"] if has_ticks else [])
+    for name, (measurement, data_type) in zip(names, signature, strict=True):
         kind = pa.binary() if measurement in binary else ARROW[data_type]
         if form is FileForm.SPARSE:
             fields.append(pa.field(name, pa.list_(pa.struct(zip(CELL_FIELDS, (pa.int32(), kind), strict=True)))))
@@ -308,44 +333,6 @@ def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precis
         else:
             fields.append(pa.field(name, kind))
     return pa.schema(fields)
-
-
-def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: frozenset[str]) -> Any:
-    """A writer with page checksums, statistics and page index.
-
-    The type of a column decides its encoding. Numbers of `repeating` measurements get a dictionary, like texts.
-    """
-    encodings = {"time": "DELTA_BINARY_PACKED"}
-    dictionaries = ["device"]
-    scaled: list[str] = []
-    for column, (measurement, data_type) in zip(list(schema)[len(FIXED_COLUMNS) :], signature, strict=True):
-        name = column.name
-        if pa.types.is_list(column.type):
-            numbers, name = (f"{name}.list.element.{each}" for each in CELL_FIELDS)
-            encodings[numbers] = "DELTA_BINARY_PACKED"
-        elif pa.types.is_struct(column.type):
-            numbers, name = (f"{name}.{each}" for each in SCALED_FIELDS)
-            encodings[numbers] = "DELTA_BINARY_PACKED"
-            scaled.append(numbers)
-        if data_type is DataType.TEXT or measurement in repeating:
-            dictionaries.append(name)
-        elif data_type in _DELTA_TYPES:
-            encodings[name] = "DELTA_BINARY_PACKED"
-        else:
-            encodings[name] = "PLAIN"
-    compressions = dict.fromkeys([*encodings, *dictionaries], COMPRESSION) | dict.fromkeys(scaled, SCALED_COMPRESSION)
-    return pq.ParquetWriter(
-        sink,
-        schema,
-        compression=compressions if scaled else COMPRESSION,
-        use_dictionary=dictionaries,
-        column_encoding=encodings,
-        write_statistics=True,
-        write_page_index=True,
-        write_page_checksum=True,
-        write_batch_size=_BATCH_VALUES,
-        store_schema=False,
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -359,18 +346,22 @@ class Footer:
     parts: Times
     """For each part: row group, device, rows, first time, last time, fill."""
     digits: Sequence[str]
+    time_units: TimeUnits | None
     hours: HourIndex
     origin: Mapping[str, object]
 
     def texts(self) -> dict[str, str]:
+        version = self.form.value if self.time_units is None else _VERSIONS_WITH_TICKS[self.form]
         texts = {
-            FORMAT_KEY: f"{DATA_FILE_FORMAT} {self.form.value}",
+            FORMAT_KEY: f"{DATA_FILE_FORMAT} {version}",
             COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, data_type in self.signature]),
             PARTS_KEY: json.dumps({"devices": self.devices, "fills": self.fills, "parts": self.parts.tolist()}),
             ORIGIN_KEY: json.dumps(dict(self.origin), sort_keys=True),
         }
         if self.form is FileForm.SCALED:
             texts[DIGITS_KEY] = " ".join(self.digits)
+        if self.time_units is not None:
+            texts[TIME_UNITS_KEY] = " ".join([self.time_units.precision.value, *map(str, self.time_units.units)])
         if self.hours.segments:
             segments = [
                 [each.first_part, each.end_part, each.hours, each.offsets.tolist()] for each in self.hours.segments
@@ -387,10 +378,13 @@ def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature |
     """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
     try:
         texts = {key.decode(): text for key, text in (metadata.metadata or {}).items()}
-        form = _read_form(texts[FORMAT_KEY].decode())
+        version = _read_version(texts[FORMAT_KEY].decode())
+        form = _FORMS_BY_VERSION[version]
         row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
         signature = tuple((name, DataType(data_type)) for name, data_type in json.loads(texts[COLUMNS_KEY]))
         index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups, whole_signature), form=form)
+        if version in _VERSIONS_WITH_TICKS.values():
+            index = replace(index, time_units=_read_time_units(texts[TIME_UNITS_KEY].decode(), len(row_groups)))
         if form is FileForm.SCALED:
             index = index.scaled_by(_read_digits(texts[DIGITS_KEY].decode(), index))
         if metadata.num_columns != _leaf_count(index):
@@ -407,12 +401,20 @@ def read_index(metadata: Any, file_bytes: int, whole_signature: WholeSignature |
         raise MalformedInput(f"the footer is not of a data file: {error!r:.200}") from error
 
 
-def _read_form(stated: str) -> FileForm:
+def _read_version(stated: str) -> int:
     version = int(stated.removeprefix(DATA_FILE_FORMAT))
-    if not min(FileForm) <= version <= max(FileForm):
-        refusal = UnknownVersion if version > max(FileForm) else MalformedInput
+    if version not in _FORMS_BY_VERSION:
+        refusal = UnknownVersion if version > max(_FORMS_BY_VERSION) else MalformedInput
         raise refusal(f"a data file of the format {stated!r}")
-    return FileForm(version)
+    return version
+
+
+def _read_time_units(text: str, row_groups: int) -> TimeUnits:
+    name, *words = text.split(" ")
+    precision, units = Precision(name), tuple(map(int, words))
+    if len(units) != row_groups or not all(unit > 0 and precision.per_day % unit == 0 for unit in set(units)):
+        raise MalformedInput("time units that do not suit the row groups, or do not divide a day")
+    return TimeUnits(precision, units)
 
 
 def _read_parts(
@@ -444,7 +446,9 @@ def _counts_up(numbers: Times, count: int) -> bool:
 
 def _read_digits(text: str, index: FileIndex) -> list[str]:
     digits = text.split(" ")
-    suitable = re.compile(f"[0-9{NOT_SCALED}]{{{len(index.types)}}}")
+    # The other formulas came with the same versions as the ticks.
+    characters = "0-9" if index.time_units is None else SCALING_CHARACTERS
+    suitable = re.compile(f"[{characters}{NOT_SCALED}]{{{len(index.types)}}}")
     if len(digits) != len(index.row_groups) or not all(map(suitable.fullmatch, digits)):
         raise MalformedInput("decimal digits that do not suit the columns or row groups")
     return digits

@@ -22,7 +22,7 @@ from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times, text_bytes_of
 from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
-from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
+from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, Scaling, unscale, with_plain
 from iotdb_cluster.storage.timeseries.parquet.doubled_columns import whole_signature
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
@@ -40,6 +40,7 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES,
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFile, OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.read_caches import ReadCache
 from iotdb_cluster.storage.timeseries.parquet.statistics import read_table, statistics_in
+from iotdb_cluster.storage.timeseries.parquet.time_units import from_ticks
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
@@ -381,11 +382,18 @@ class FileReader:
                 found |= self._unscaled(row_group, others, is_compact=keep and self._is_kept_compact(row_group))
             elif others:
                 arrays = zip(others, self._read(row_group, others).columns, strict=True)
-                found |= {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
+                found |= {at: self._converted(row_group, at, array) for at, array in arrays}
         if keep:
             for at, column in found.items():
                 self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
         return found
+
+    def _converted(self, row_group: int, position: int, array: Any) -> Column:
+        """Convert a column that has no scaled values from Arrow. Ticks become timestamps."""
+        time_units = self.index.time_units
+        if position != _TIMES or time_units is None:
+            return column_from_arrow(array, self._type_at(position))
+        return Column(from_ticks(field_from_arrow(array, DataType.INT64).values, time_units.units[row_group]))
 
     def _has_long_texts(self, row_group: int) -> bool:
         return self.index.text_bytes(row_group) > LONG_TEXT_BYTES
@@ -415,9 +423,9 @@ class FileReader:
         scaled: dict[int, Column] = {}
         for at, array in zip(positions, self._read(row_group, first_read).columns, strict=True):
             if at == _TIMES and is_compact:
-                found[at] = CompactColumn(CompactInts.of(column_from_arrow(array, None).values))
+                found[at] = CompactColumn(CompactInts.of(self._converted(row_group, at, array).values))
             elif at not in decimals:
-                found[at] = column_from_arrow(array, self._type_at(at))
+                found[at] = self._converted(row_group, at, array)
             elif digits[at] == NOT_SCALED:
                 found[at] = field_from_arrow(array, decimals[at])
             else:
@@ -427,11 +435,11 @@ class FileReader:
             arrays = self._read(row_group, [leaves[at + 1] - 1 for at in incomplete]).columns
             plain = {at: field_from_arrow(array, decimals[at]) for at, array in zip(incomplete, arrays, strict=True)}
         for at, column in scaled.items():
-            dtype = NATIVE[decimals[at]]
+            dtype, scaling = NATIVE[decimals[at]], Scaling.named(digits[at])
             if is_compact:
-                found[at] = compact_decimals(column, plain.get(at), int(digits[at]), dtype)
+                found[at] = compact_decimals(column, plain.get(at), scaling, dtype)
             else:
-                unscaled = Column(unscale(column.values, int(digits[at]), dtype), column.valid)
+                unscaled = Column(unscale(column.values, scaling.digits, dtype, scaling.formula), column.valid)
                 found[at] = with_plain(unscaled, plain[at]) if at in plain else unscaled
         return found
 

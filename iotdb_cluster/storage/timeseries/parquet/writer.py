@@ -18,6 +18,7 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
     column_to_arrow,
     devices_to_arrow,
     scaled_to_arrow,
+    ticks_to_arrow,
     times_to_arrow,
 )
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Ends, joined
@@ -26,7 +27,15 @@ from iotdb_cluster.storage.columns.row_sizes import text_sizes
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.sparse import Cells, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
-from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, digits_for, distinct_if_few, split
+from iotdb_cluster.storage.timeseries.parquet.column_encodings import is_smaller_by_bytes, parquet_writer
+from iotdb_cluster.storage.timeseries.parquet.decimals import (
+    DECIMAL_TYPES,
+    Formula,
+    distinct_if_few,
+    present_values,
+    scaling_for,
+    split,
+)
 from iotdb_cluster.storage.timeseries.parquet.fills import fill_patterns, points_of
 from iotdb_cluster.storage.timeseries.parquet.format import (
     NOT_SCALED,
@@ -38,15 +47,16 @@ from iotdb_cluster.storage.timeseries.parquet.format import (
     HourIndex,
     HourSegment,
     Signature,
+    TimeUnits,
     arrow_schema,
     columns_by_type,
-    parquet_writer,
 )
 from iotdb_cluster.storage.timeseries.parquet.hours import HoursWriter
 from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import verified_index
 from iotdb_cluster.storage.timeseries.parquet.series_range import series_range
 from iotdb_cluster.storage.timeseries.parquet.statistics import StatisticsWriter
+from iotdb_cluster.storage.timeseries.parquet.time_units import to_ticks
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
@@ -235,6 +245,8 @@ class _Writer:
         self._binary = binary
         self._stored = columns_by_type(of for _, of in plan.signature) if self.IS_SPARSE else plan.signature
         self._form = FileForm.SPARSE if self.IS_SPARSE else FileForm.PLAIN
+        self._has_ticks = False
+        self._repeating: frozenset[str] = frozenset()
         self._schema: Any = None
         self._sink = _Sink()
         # pyarrow writes hundreds of small pieces. Without a buffer, it would wait for the interpreter lock for each.
@@ -247,6 +259,7 @@ class _Writer:
         self._fills: dict[str, int] = {}
         self._groups: list[int] = []
         self._digits: list[str] = []
+        self._time_units: list[int] = []
         self._part_count = 0
         thresholds = plan.thresholds
         least_rows = _NO_PART_ROWS if self.IS_SPARSE else thresholds.statistics_rows
@@ -271,22 +284,36 @@ class _Writer:
             if self._file is not None:
                 self._file.close()
 
-    def _open(self, first: DeviceRows) -> None:
-        """Begin the file. Its first row group decides the form and the encodings."""
+    def _choose_layout(self, rows: int, decimals: Mapping[str, Values]) -> None:
+        """Choose the form of the file and the columns that get a dictionary, by its first row group."""
         plan = self._plan
-        may_scale = supports(plan.format, Feature.SCALED_DECIMALS) and not self.IS_SPARSE
+        is_large = rows >= plan.thresholds.scaled_rows
+        self._has_ticks = is_large and supports(plan.format, Feature.COMPACT_ENCODINGS)
         has_decimals = any(data_type in DECIMAL_TYPES for _, data_type in plan.signature)
-        if may_scale and has_decimals and len(first) >= plan.thresholds.scaled_rows:
+        may_scale = is_large and supports(plan.format, Feature.SCALED_DECIMALS) and not self.IS_SPARSE
+        # Without decimals, a scaled file differs from a plain one only in that it can have ticks.
+        if may_scale and (has_decimals or self._has_ticks):
             self._form = FileForm.SCALED
-        self._schema = arrow_schema(self._stored, self._binary, plan.precision, self._form)
-        path = plan.path + TEMPORARY_SUFFIX
+        self._schema = arrow_schema(self._stored, self._binary, plan.precision, self._form, has_ticks=self._has_ticks)
+        self._repeating = frozenset(name for name, values in decimals.items() if distinct_if_few(values))
+
+    def _open(self, decimals: Mapping[str, Values]) -> None:
+        """Begin the file, after the scalings of its first row group have been chosen."""
+        by_bytes: set[str] = set()
+        if self._has_ticks:
+            scaled = {key[0] for key, digits in zip(self._stored, self._digits[0], strict=True) if digits != NOT_SCALED}
+            others = decimals.keys() - scaled - self._repeating
+            by_bytes = {name for name in others if is_smaller_by_bytes(decimals[name])}
+        path = self._plan.path + TEMPORARY_SUFFIX
         self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
-        self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating(first))
+        self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating, by_bytes)
 
     def _write(self, rows: DeviceRows) -> None:
         """Write one row group."""
-        if self._parquet is None:
-            self._open(rows)
+        is_first = self._parquet is None
+        decimals = dict(self._decimals_in(rows)) if is_first else {}
+        if is_first:
+            self._choose_layout(len(rows), decimals)
         if self._devices and self._devices[-1] == rows.devices[0]:
             self._devices.pop()
         first = len(self._devices)
@@ -299,24 +326,37 @@ class _Writer:
             self._hours.add(rows, self._part_count, _points_per_series(rows, points))
         self._part_count += len(rows.devices)
         at = np.repeat(np.arange(len(rows.devices), dtype=np.int32), rows.counts)
-        fixed = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
+        fixed = [devices_to_arrow(rows.devices, at), self._time_array(rows.times)]
         table = pa.Table.from_arrays([*fixed, *self._arrays(rows)], schema=self._schema)
+        if is_first:
+            self._open(decimals)
         self._parquet.write_table(table, row_group_size=len(rows))
         if self._hours.is_full:
             self._write_hours()
         self._drain()
 
+    def _time_array(self, times: Times) -> Any:
+        """Convert the timestamps of a row group to Arrow. If they become ticks, note their unit."""
+        if not self._has_ticks:
+            return times_to_arrow(times, self._plan.precision)
+        ticks, unit = to_ticks(times, self._plan.precision)
+        self._time_units.append(unit)
+        return ticks_to_arrow(ticks)
+
     def _arrays(self, rows: DeviceRows) -> list[Any]:
-        """The columns of the measurements in a row group. Notes the digits of those that are scaled."""
+        """Convert the columns of the measurements in a row group to Arrow, and note their scalings."""
         arrays: list[Any] = []
         all_digits = [NOT_SCALED] * len(self._stored)
         for at, key in enumerate(self._stored):
             if self._form is FileForm.SCALED and key[1] in DECIMAL_TYPES:
                 column = _column_of(rows, key)
-                digits = digits_for(column)
-                arrays.append(scaled_to_arrow(*split(column, digits), key[1]))
-                if digits is not None:
-                    all_digits[at] = str(digits)
+                # In 32 bits, the other formulas would give the same values as the quotient.
+                formulas = tuple(Formula) if self._has_ticks and key[1] is DataType.DOUBLE else (Formula.QUOTIENT,)
+                scaling = scaling_for(column, formulas, has_dictionary=key[0] in self._repeating)
+                fields = split(column, None) if scaling is None else split(column, scaling.digits, scaling.formula)
+                arrays.append(scaled_to_arrow(*fields, key[1]))
+                if scaling is not None:
+                    all_digits[at] = scaling.character
                 continue
             try:
                 arrays.append(self._array(rows, key, binary=key[0] in self._binary))
@@ -349,9 +389,11 @@ class _Writer:
             return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
         return [self._fills.setdefault(pattern, len(self._fills)) for pattern in fill_patterns(rows, points)]
 
-    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
-        """The columns that get a dictionary."""
-        return frozenset(key[0] for key, column in rows.columns.items() if _repeats(key[1], column.values))
+    def _decimals_in(self, rows: DeviceRows) -> Iterator[tuple[str, Values]]:
+        """Yield the name and the values of each stored FLOAT or DOUBLE column that has values in these rows."""
+        for (name, data_type), column in rows.columns.items():
+            if data_type in DECIMAL_TYPES and len(values := present_values(column)):
+                yield name, values
 
     def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
         return column_to_arrow(_column_of(rows, key), key[1], binary=binary)
@@ -382,6 +424,7 @@ class _Writer:
             fills=tuple(self._fills),
             parts=parts,
             digits=self._digits,
+            time_units=TimeUnits(plan.precision, tuple(self._time_units)) if self._has_ticks else None,
             hours=HourIndex(self._hours.length, tuple(self._segments)),
             origin=origin,
         )
@@ -416,8 +459,10 @@ class _SparseWriter(_Writer):
 
     IS_SPARSE = True
 
-    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
-        return frozenset(of.name for of, cells in cells_of(rows.columns, len(rows)) if _repeats(of, cells.values))
+    def _decimals_in(self, rows: DeviceRows) -> Iterator[tuple[str, Values]]:
+        for data_type, cells in cells_of(rows.columns, len(rows)):
+            if data_type in DECIMAL_TYPES and len(cells.values):
+                yield data_type.name, cells.values
 
     def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
         data_type = key[1]
@@ -441,8 +486,3 @@ def _points_per_series(rows: DeviceRows, points: Positions | None) -> Positions:
         return rows.counts.astype(np.int64)
     average: Positions = points.sum(axis=0) // np.maximum(1, np.count_nonzero(points, axis=0))
     return average
-
-
-def _repeats(data_type: DataType, values: Values) -> bool:
-    """True for decimal numbers with few different values, such as those of simple sensors."""
-    return data_type in DECIMAL_TYPES and distinct_if_few(values) is not None
