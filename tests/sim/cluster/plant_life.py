@@ -71,7 +71,7 @@ class _Site(Site):
     def boot(self):
         self.hardware.store_settings = SETTINGS if self.knobs.nodes == REPLICAS else StoreSettings()
         self.watch.is_on = False
-        self.watch.attach = lambda member, incarnation: None
+        self.watch.attach = lambda member, incarnation, removes_replaced: None
         for node in self.nodes:
             node.longest_job_ms = 1
             node.clock.wall_offset_ms = BEGIN_MS
