@@ -24,7 +24,7 @@ from iotdb_cluster.types.spans import Span
 
 @dataclass(slots=True)
 class OrderingTask(CompactionTask):
-    """`proved` is None until all new files are durable and proved."""
+    """The input and result of ordering one span. `proved` is None until all new files are durable and proved."""
 
     attempt: int = 0
     """It keeps the names apart from those of an earlier job, whose files may not be removed yet."""
@@ -33,7 +33,9 @@ class OrderingTask(CompactionTask):
 
 
 class OrderingJob(CompactionJob):
-    """A compaction that writes no catalog, and takes no number for a file. So flushes go on beside it.
+    """Writes and proves the tiles of a span, or splits a file that crosses a border of the span.
+
+    Unlike other compactions, it writes no catalog and uses up no file numbers, so flushes can run at the same time.
 
     Its files have temporary names. A start removes them, and no rescue takes them for data files.
     """
@@ -79,13 +81,23 @@ class OrderingJob(CompactionJob):
                 yield from tile_shapes(signature, [loads[device] for device in run], span_points, settings, group_count)
 
     def _groups_per_device(self) -> int:
-        """The tiles that stay count, too. So one that takes in late points keeps its short row groups."""
+        """Return into how many row groups the rows of a slow device are cut.
+
+        All files of the time range count, not only the inputs. So a tile that takes in late points keeps its short row
+        groups.
+        """
         near = self._task.files.between(*span_of(self._task.choice.files))
         first, last = span_of(near)
         return groups_per_device(sum([load_of(file).cells for file in near]), last - first + 1, self._place.settings)
 
     def _first_devices_of_other_tiles(self) -> list[str]:
-        """Late points may touch tiles that are far apart. A new range should not include the tiles between them."""
+        """Return the first device of each tile that stays, in ascending order.
+
+        No new tile may reach across one of them.
+
+        Late points may touch tiles that are far apart, and a new range of series should not include the tiles between
+        them.
+        """
         inputs = self._task.choice.files
         own = [file.series for file in inputs if file.is_tile and file.series is not None]
         near = self._task.files.between(*span_of(inputs))
@@ -107,7 +119,7 @@ class OrderingJob(CompactionJob):
 
 
 class SwitchJob(Job):
-    """Gives the files of an `OrderingJob` their names, and makes a catalog durable that has them instead of its inputs.
+    """Renames the files of an `OrderingJob`, and saves a catalog that lists them instead of its inputs.
 
     `base` and `files` of the task are the present ones. The new files keep the `clean` of their own job, so the
     deletions since then hide the same points as in the inputs.

@@ -1,4 +1,4 @@
-"""Cuts the series of an ordered partition into tiles. The layout decides what a reader pays, never what it gets.
+"""Divides the series of an ordered partition into tiles. The layout affects the cost of a query, never its result.
 
 A tile has neighbouring devices of one kind, with all their measurements. There are two exceptions. A wide or sparse
 device is cut into *bands* of measurements, and a device or band that is too large for one tile is cut by time.
@@ -33,7 +33,7 @@ _SMALLER_TILES_FACTOR = 3
 
 
 class DeviceLoad(NamedTuple):
-    """Estimates for one device in an ordered partition."""
+    """The estimated amount of data that one device has in an ordered partition."""
 
     device: str
     cells: float
@@ -48,7 +48,10 @@ class DeviceLoad(NamedTuple):
 
 
 class TileShape(NamedTuple):
-    """The series of a tile, or of so many `slices` of time with about the same number of rows."""
+    """The series and the row group length of one tile.
+
+    If `slices` is more than 1, these series are cut by time into that many tiles with about the same number of rows.
+    """
 
     signature: Signature
     loads: Sequence[DeviceLoad]
@@ -63,6 +66,7 @@ class TileShape(NamedTuple):
 
 
 def least_band_points(span_points: float, settings: StoreSettings) -> float:
+    """Return the fewest points that a band should have, in a span with this many points in all."""
     return max(settings.band_points, span_points / _BANDS_MAX)
 
 
@@ -79,7 +83,9 @@ def groups_per_device(span_cells: float, span_length: int, settings: StoreSettin
 def tile_shapes(
     signature: Signature, loads: Sequence[DeviceLoad], span_points: float, settings: StoreSettings, group_count: int = 1
 ) -> Iterator[TileShape]:
-    """The tiles for ascending devices that may share a file. `span_points` counts the other devices, too.
+    """Yield the shapes of the tiles for sorted devices that may share a file.
+
+    `span_points` is the number of points in the whole span, including those of other devices.
 
     `group_count` is the result of `groups_per_device`.
     """
@@ -101,7 +107,10 @@ def tile_shapes(
 
 
 def _shortened(shape: TileShape, group_count: int, settings: StoreSettings) -> TileShape:
-    """Shorten the row groups until the typical device of a tile has so many. Very few rows are not worth cutting."""
+    """Shorten the row groups of a tile until its typical device has `group_count` of them.
+
+    A device with few rows gets fewer row groups, because each one has a fixed cost.
+    """
     cells = [load.cells for load in shape.loads]
     rows = fmean(cells, weights=cells) / max(1, len(shape.signature))
     count = min(group_count, _SHORTENED_FACTOR_MAX * rows // settings.tile_group_rows)
@@ -122,7 +131,7 @@ def even_runs(loads: Sequence[DeviceLoad], cells: int) -> Iterator[list[DeviceLo
 
 
 def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, settings: StoreSettings) -> list[TileShape]:
-    """Empty for a device that stays whole."""
+    """Cut a wide or sparse device into bands of measurements. Return an empty list if the device stays whole."""
     if load.points < 2 * least_points:
         return []
     keys = tuple([key for key in signature if load.measurements is None or key[0] in load.measurements])
@@ -138,7 +147,10 @@ def _bands_of(signature: Signature, load: DeviceLoad, least_points: float, setti
 
 
 def _group_rows(device_columns: int, settings: StoreSettings) -> int:
-    """A reader of whole rows needs a row group of each band at once. So the limit counts all columns of the device."""
+    """Return the number of rows in a row group of a device with this many columns.
+
+    A reader of whole rows needs one row group of each band at once, so the limit counts all columns of the device.
+    """
     rows = max(settings.tile_group_cells // max(1, device_columns), settings.rows_per_row_group_with(device_columns))
     return min(rows, settings.tile_group_rows, settings.rows_per_row_group)
 

@@ -1,4 +1,4 @@
-"""Estimates by the indexes of some files how much each device has in them."""
+"""Estimates from the indexes of some files how much data each device has in them."""
 
 from collections.abc import Callable, Sequence
 from itertools import compress, pairwise
@@ -22,7 +22,7 @@ CountPoints = Callable[[Indexed, int], int]
 
 
 def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: StoreSettings) -> dict[str, DeviceLoad]:
-    """Deleted and replaced points count, too."""
+    """Estimate the cells and points of each device in some files. Deleted and overwritten points count, too."""
     devices = sorted(set[str]().union(*[index.devices for _, index in files]))
     places = {device: place for place, device in enumerate(devices)}
     sums = np.zeros((len(devices), 3))
@@ -42,9 +42,10 @@ def device_loads(files: Sequence[Indexed], count_points: CountPoints, settings: 
 
 
 def _loads_of_parts(source: Indexed, count_points: CountPoints) -> NDArray[np.float64]:
-    """For each part: its cells in memory, its points, and the cells of its columns that have values.
+    """Return three estimates for each part: its cells in memory, its points, and the cells of its non-empty columns.
 
-    The index does not count the points of columns with gaps. The row group with most of them stands for all.
+    The index does not count the points of columns with gaps. So the row group with the most cells in such columns is
+    read, and its share of filled cells is assumed for all others.
     """
     _, index = source
     rows = index.parts.rows[:].astype(float)
@@ -72,13 +73,13 @@ def _measurements_of(device: str, files: Sequence[Indexed]) -> frozenset[str]:
 
 
 def _band_width(files: Sequence[Indexed]) -> int | None:
-    """For the files of one device. None unless it has tiles of its own with different columns."""
+    """Return the most columns in an existing band of a device, given its files. Return None if it has no bands yet."""
     signatures = {index.keys for file, index in files if file.is_tile and len(index.devices) == 1}
     return max(map(len, signatures)) if len(signatures) > 1 else None
 
 
 def time_slices(files: Sequence[Indexed], device: str, count: int) -> list[Span]:
-    """Divide all times of some files into at most so many spans, in which a device has about the same rows."""
+    """Divide the time range of some files into at most `count` spans with about equally many rows of a device."""
     first, last = span_of([file for file, _ in files])
     parts = sorted((part.min_time, part.rows) for _, index in files for part in index.parts_of(device))
     begins = {first}

@@ -1,4 +1,7 @@
-"""Tells whether a single long partition would gain bands. Nothing else makes it worth ordering."""
+"""Decides whether a single partition of more than 32 days is worth ordering.
+
+Such a partition is sorted by device already, so it gains only if one of its devices would be cut into bands.
+"""
 
 from iotdb_cluster.storage.timeseries.jobs.file_rows import row_group_reader
 from iotdb_cluster.storage.timeseries.ordering.layout import tile_shapes
@@ -11,7 +14,10 @@ from iotdb_cluster.types.spans import Span
 
 
 class LongPartitions:
-    """Remembers the partitions without bands, so that the next rounds need not read their files again."""
+    """Tests long partitions for devices that would be cut into bands.
+
+    It remembers the partitions that have none, so that later rounds need not read their files again.
+    """
 
     def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
         self._access = access
@@ -20,7 +26,10 @@ class LongPartitions:
         """By database and span, the digests of the files for which that was found."""
 
     def is_ruled_out(self, due: DueSpan) -> bool:
-        """True if `gains_bands` has said no for these files. This reads nothing."""
+        """Tell whether `gains_bands` has already returned False for the same files.
+
+        This reads nothing from the disk.
+        """
         return due.needs_bands and self._without_bands.get(_place_of(due)) == _digests_of(due)
 
     def gains_bands(self, due: DueSpan) -> bool:

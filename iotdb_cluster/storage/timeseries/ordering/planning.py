@@ -1,4 +1,17 @@
-"""Chooses the files that are ordered next. It looks at all partitions, so no turn calls it."""
+"""Chooses the span of history that is ordered next, and the files that its job takes.
+
+A span must be long enough to help the readers of one series, but small enough for the free disk space, the memory and
+the TTLs. The search starts with all time, and halves it until a piece fits these limits. Partitions come from the same
+halving. So the spans of different replicas either nest or do not overlap, even if their limits differ.
+
+A span is *due* if it has ended and has no tiles yet. An ordered partition is due again once it has enough *late files*,
+which were flushed after its tiles. A *sweep*, the weekly pass of compaction, lowers that threshold.
+
+The new tiles get the greatest version of their inputs. So a job must take every file that may share a point with one of
+its inputs, or an overwritten value could return.
+
+The search looks at all partitions, so it must not run in a turn of the node's runtime.
+"""
 
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -44,7 +57,7 @@ _INDEXES_MAX_BYTES = 128 * MIB
 
 
 class TtlLimit(NamedTuple):
-    """What one rule for the TTL allows."""
+    """The limit that one TTL rule puts on spans: the files of a span must cover less time than `longest`."""
 
     longest: float
     expired: float = -inf
@@ -53,7 +66,7 @@ class TtlLimit(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class OrderingLimits:
-    """What the node allows for one database at this moment. Times are in the unit of the cluster."""
+    """The limits for ordering one database at this moment. Times are in the unit of the cluster."""
 
     most_bytes: float = inf
     room_bytes: float = inf
@@ -68,7 +81,7 @@ class OrderingLimits:
 
 
 class DueSpan(NamedTuple):
-    """Whole partitions, and all files with times of them, oldest first."""
+    """A span of whole partitions that should be ordered, and all files that overlap it, oldest first."""
 
     span: Span
     files: Sequence[DataFile]
@@ -81,7 +94,7 @@ class DueSpan(NamedTuple):
 
     @property
     def is_of_earlier_release(self) -> bool:
-        """True if most of it is from before format 10. A late point does not change that."""
+        """True if most bytes of the span are in files from before format 10. A late point does not change that."""
         return 2 * _size_of([file for file in self.files if file.series is None]) > _size_of(self.files)
 
 
@@ -93,7 +106,7 @@ def due_spans(files: FileSet, limits: OrderingLimits) -> Iterator[DueSpan]:
 def choose_ordering(
     files: FileSet, limits: OrderingLimits, is_allowed: Callable[[DueSpan], bool], index_of: IndexOf
 ) -> Choice | None:
-    """The next job for the latest span that is due and allowed. Raise `FileDamaged`."""
+    """Return the next job for the latest span that is due and allowed, or None. Raise `FileDamaged`."""
     for due in due_spans(files, limits):
         is_compacted = all(each.state is not PartitionState.CHANGED for each in files.partitions_between(*due.span))
         if not (is_compacted and all(file.facts is not None for file in due.files) and is_allowed(due)):
@@ -110,7 +123,10 @@ def choose_ordering(
 
 
 def _choice_in(due: DueSpan, inputs: Sequence[DataFile], files: FileSet, index_of: IndexOf) -> Choice:
-    """A file that crosses a border of the span is split first, because its other points must keep their version."""
+    """Return the next job for a span: the split of a file that crosses its border, or else the job that makes tiles.
+
+    Such a file is split first, because its points outside the span must keep their version.
+    """
     first, last = due.span
     database = due.files[0].database
     for file in due.files:
@@ -139,7 +155,7 @@ def _with_small_tiles(due: DueSpan, settings: StoreSettings) -> list[DataFile]:
 
 
 def _first_files(files: Sequence[DataFile], most_bytes: float) -> Sequence[DataFile]:
-    """As many as fit, but at least one."""
+    """Return the first files that fit into `most_bytes` together, but at least one."""
     sizes = accumulate(file.size for file in files)
     return files[: max(1, sum(size <= most_bytes for size in sizes))]
 
@@ -175,7 +191,10 @@ def _related_to(source: Indexed, others: Sequence[Indexed]) -> list[DataFile]:
 
 
 class _SpanSearch:
-    """Halves all time, as the partitions do, until a span fits the limits. So the spans of all replicas nest."""
+    """Finds the due spans by halving all time until a span fits the limits.
+
+    Partitions come from the same halving, so the spans of all replicas nest.
+    """
 
     def __init__(self, files: FileSet, limits: OrderingLimits) -> None:
         self._files = files
@@ -216,7 +235,10 @@ class _SpanSearch:
         )
 
     def _is_ready(self, span: Span, files: Sequence[DataFile], partition_count: int) -> bool:
-        """A span of a few short partitions is left as it is. Its series would hardly get longer runs."""
+        """Tell whether a span has ended, gets no more points, and is long and large enough to be ordered.
+
+        A span of a few short partitions is left as it is, because its series would hardly get longer runs.
+        """
         settings = self._settings
         first, last = span
         is_long = (
@@ -227,6 +249,7 @@ class _SpanSearch:
         return is_long and is_large and has_ended and self._have_settled(files)
 
     def _has_late_work(self, files: Sequence[DataFile]) -> bool:
+        """Tell whether an ordered partition has enough late files to write its tiles again."""
         late = [file for file in files if not file.is_tile]
         if any(file.version < self._limits.swept_version for file in late):
             touched = [tile for tile in files if tile.is_tile and any(may_share_points(tile, file) for file in late)]

@@ -1,7 +1,12 @@
-"""Writes the points of a decayed file again, from another replica's (docs/internals/storage.md, "Rebuilding a file").
+"""Replaces a damaged data file with points from another replica (docs/internals/storage.md, "Rebuilding a file").
 
-The catalog still has the times and the range of series of that file. The new files get all visible points within these
-bounds. So they have the lost points, and agree with each other file of the store that has a visible one there.
+Replicas flush and compact at different moments, so the other replica may have no file with the same content. But the
+catalog still has the time range and the range of series of the damaged file. The new files get all points that are
+visible on the other replica within these bounds. So they have the lost points, and they agree with every other file of
+the store that has a visible point there.
+
+A *twin* is a tile of the other replica that should have the same points as a damaged tile. With a twin, only the twin's
+series are written.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,12 +36,18 @@ from iotdb_cluster.types.spans import spans_without
 
 
 class TwinDiffers(FileDamaged):
-    """A tile has the bounds of the damaged one, but other points. Replicas take in late points at different times."""
+    """A tile of another replica has the bounds of the damaged tile, but other points.
+
+    This can happen because replicas merge late points into their tiles at different moments.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Twin:
-    """A tile of another replica that should store the same points as the damaged one. It then tells their series."""
+    """A tile of another replica that should store the same points as the damaged one.
+
+    It tells which series they are.
+    """
 
     digest: bytes
     checksum: Checksum | None
@@ -45,7 +56,9 @@ class Twin:
 
 @dataclass(frozen=True, slots=True)
 class Rebuild:
-    """`inputs` are all files of another replica that may share a point with `damaged`. `deletions` are theirs.
+    """The damaged file, and the files of another replica from which it is rebuilt.
+
+    `inputs` are all files of that replica that may share a point with `damaged`, and `deletions` are that replica's.
 
     With a `twin` among them, only its series are written. Other tiles may be missing, because tiles share no point.
     """
@@ -57,6 +70,7 @@ class Rebuild:
 
 
 def may_share_points(file: DataFile, other: DataFile) -> bool:
+    """Tell whether the time ranges and the ranges of series of two files overlap."""
     if file.max_time < other.min_time or other.max_time < file.min_time:
         return False
     ours, theirs = file.series, other.series
@@ -74,7 +88,9 @@ def rebuilt(
     rebuild: Rebuild,
     check_stop: Callable[[], None] = lambda: None,
 ) -> tuple[Manifest, list[DataFile]]:
-    """Return the manifest, which must have its series, with new files instead of the damaged one. Also return these.
+    """Write the files that replace a damaged one, and return the changed manifest and the new files.
+
+    `manifest` must include its series.
 
     The verified inputs are in `place`, and so are the new files.
     Raise `JobFailed`, `TwinDiffers`, or what `check_stop` raises.
@@ -172,7 +188,10 @@ class _RebuildJob(CompactionJob):
 
 
 def _root_for(manifest: Manifest, rebuild: Rebuild) -> Manifest:
-    """Further deletions hide the other times of the inputs, from the job and from its proof alike."""
+    """Return a manifest with the other replica's deletions, and with additional ones outside the damaged time range.
+
+    These hide the unwanted points of the inputs from the job and from its proof alike.
+    """
     damaged = rebuild.damaged
     last = max([*(file.clean for file in rebuild.inputs), *(deletion.number for deletion in rebuild.deletions)])
     other_times = enumerate(spans_without([(damaged.min_time, damaged.max_time)]), last + 1)

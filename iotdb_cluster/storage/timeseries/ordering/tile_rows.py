@@ -24,7 +24,7 @@ from iotdb_cluster.types.spans import Span
 
 
 class TileRows:
-    """Gives the visible rows of tiles, sorted by device and time. The inputs come oldest first."""
+    """Reads the visible rows of each tile from the inputs, sorted by device and time. The inputs come oldest first."""
 
     def __init__(
         self,
@@ -46,7 +46,11 @@ class TileRows:
         self._held_rows: list[DeviceRows] | None = None
 
     def prepare(self, shapes: Sequence[TileShape]) -> None:
-        """The first of these shapes is next. A sparse file gives all columns at once, so one pass serves several."""
+        """Prepare to read the first of `shapes`. The others are the tiles that will follow it.
+
+        A sparse file decodes all its columns at once. So the rows of several bands of one device are read in one pass,
+        and kept in memory if they fit.
+        """
         first = shapes[0]
         if first in self._held_shapes:
             return
@@ -75,7 +79,10 @@ class TileRows:
             yield from self._merged(frozenset([load.device for load in loads]), shape.signature, span)
 
     def _if_fitting(self, pieces: Iterable[DeviceRows]) -> list[DeviceRows] | None:
-        """None if the estimate was far too low, as with long strings or a few busy series."""
+        """Collect the pieces in a list, or return None if they need far more memory than estimated.
+
+        That can happen with long strings, or with a few very busy series.
+        """
         held: list[DeviceRows] = []
         left_bytes = 2 * VALUE_BYTES * self._held_cells
         for rows in pieces:
