@@ -1,1 +1,1 @@
-"""Work on files beside the log: flushes, compactions, snapshots, moves and checks."""
+"""The background jobs that work on the files of a store: flushes, compactions, snapshots, moves and checks."""

@@ -30,13 +30,15 @@ OnProgress = Callable[[int, int], None]
 
 
 def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:
-    """Like `current_list`, but always as a plain manifest."""
+    """Load the content of a store like `current_list`, but always return it as a plain manifest."""
     stored = current_list(disk, directory, StoreSettings(), at_least)
     return stored.plain() if isinstance(stored, Catalog) else stored
 
 
 def current_list(disk: Disk, directory: str, settings: StoreSettings, at_least: LogIndex) -> Catalog | Manifest:
-    """The content of a store whose log has dropped the entries up to `at_least`. It is empty before the first flush.
+    """Load the catalog or manifest of a store whose log has dropped the entries up to `at_least`.
+
+    Before the first flush, the result is an empty manifest.
 
     Raise `Corruption` if the list is damaged, missing or outdated. A start would delete the files that it lacks.
     """
@@ -73,7 +75,7 @@ def damage_in(
     only: Container[str] | None = None,
     on_progress: OnProgress | None = None,
 ) -> Iterator[Corruption]:
-    """All damage in the manifest, the schema and the data files. See `damaged_files` for `only`."""
+    """Yield all damage in the manifest, the schema and the data files of a store. See `damaged_files` for `only`."""
     try:
         manifest = current_manifest(disk, directory, at_least)
     except Corruption as error:
@@ -94,7 +96,10 @@ def damaged_files(
     only: Container[str] | None = None,
     on_progress: OnProgress | None = None,
 ) -> Iterator[tuple[DataFile, Corruption]]:
-    """Decode all data files, or `only` those with these paths within the node's directory."""
+    """Decode the data files of a manifest, and yield each damaged file with its damage.
+
+    `only` restricts the test to the files with these paths within the node's directory.
+    """
     files = [file for file in manifest.files if only is None or f"{directory}/{file.directory_path}" in only]
     total_bytes = sum(file.size for file in files)
     tested_bytes = 0
@@ -113,7 +118,7 @@ def damaged_files(
 
 
 def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) -> list[DataFile]:
-    """Go on without the damaged files of a group, and keep them in another directory. Return them.
+    """Move the damaged files of a group to another directory, remove them from the manifest, and return them.
 
     `only` has paths within the node's directory. It is needed in a group with other members, which may have the points
     of any other file. A file whose rows can all be read stays, because a backup saves them.
@@ -128,7 +133,10 @@ def set_aside(disk: Disk, directory: str, only: Container[str] | None = None) ->
 
 
 def without_files(manifest: Manifest, gone: Container[DataFile]) -> Manifest:
-    """The manifest after the loss of some files. It records the loss, so that no command replaces their last copy."""
+    """Return the manifest without some lost files.
+
+    The manifest records the loss, so that no command replaces the last copy of their points.
+    """
     return replace(manifest, databases=tuple(_after_loss(database, gone) for database in manifest.databases))
 
 

@@ -1,7 +1,13 @@
 """Chooses the next compaction of a store (docs/internals/storage.md, "Compaction").
 
-The choice runs in a turn, so its work is bounded. It reads no file, and looks only at some partitions whose state says
-that they may need work. If it needs more than that, it asks for a survey, and goes on afterwards.
+There are four kinds of job. A *merge* joins flushes of a similar size. A *rewrite* drops the deleted rows of one flush.
+A *split* separates the buckets that a move sends to different groups. A *fold* writes much for a small gain, such as a
+few late points, so folds run only when nothing else is due (`folds.py`).
+
+The choice runs in a turn of the node's runtime, so its work must stay bounded, however long the history is. It reads no
+file, and looks only at a batch of the partitions whose state says that they may need work. If it needs an index that is
+not in memory, or has more partitions to look at, it returns a *survey* instead of a compaction. The survey loads the
+indexes in the background, and the choice continues afterwards.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -31,7 +37,7 @@ _FILES_PER_STEP = 256
 
 @dataclass(frozen=True, slots=True)
 class Usable:
-    """A database that may be compacted."""
+    """A database that may be compacted, and the files that compaction must leave alone for now."""
 
     database: Database
     paused: frozenset[str]
@@ -49,7 +55,10 @@ class Usable:
         return file.directory_path not in self.paused
 
     def least_version_in(self, partition: Partition) -> float:
-        """No merge may reach across a paused file. The newer files of its partition are still merged."""
+        """Return the least version that a merge in this partition may take.
+
+        No merge may reach across a paused or postponed file, but the newer files of the partition are still merged.
+        """
         files = self.database.files.between(*partition.span) if self.paused or self.postponed else ()
         waiting = [file for file in files if not self.allows(file) or file.directory_path in self.postponed]
         return max([file.version + 1 for file in waiting], default=-inf)
@@ -91,7 +100,10 @@ class Chooser:
         *,
         may_fold: bool,
     ) -> Choice | IndexSurvey | None:
-        """Choose the longest merge and a split in turn, then the rewrite that has waited longest, then any fold."""
+        """Return the next compaction, a survey that the choice needs first, or None if there is no work.
+
+        The longest merge and a split alternate. Next comes the rewrite that has waited longest, and then any fold.
+        """
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
         found = self._urgent_work(databases, settings, most_bytes, splits)
@@ -170,7 +182,10 @@ class Chooser:
         return found
 
     def _state_without_work(self, work: PartitionWork, settings: StoreSettings, most_bytes: float) -> PartitionState:
-        """A partition is finished only if nothing that can pass has kept it from getting work."""
+        """Return the new state of a partition in which no job was found.
+
+        The partition stays deferred if a temporary cause, such as a lack of disk space, may have hidden a job.
+        """
         had_room = most_bytes >= sum([file.size for file in work.files])
         was_limited = not (had_room and work.is_whole and self._merge_cells == self._most_cells)
         if was_limited or work.is_filling or not supports(settings.format, Feature.STORED_PARTITIONS):
@@ -196,7 +211,10 @@ class Chooser:
         self._round = {}
 
     def note_flush(self, version: int, store_bytes: int) -> None:
-        """The round begins again, so that late points of today need not wait for the work on years of history."""
+        """Record a flush, and begin a sweep if one is due.
+
+        The round also begins again, so that today's late points need not wait for the work on years of history.
+        """
         if version % SWEEP_EVERY_FLUSHES == 0:
             self.begin_sweep(store_bytes)
         self._round = {}
@@ -217,7 +235,11 @@ class Chooser:
         self._allow_larger_merges()
 
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
-        """The next merge is half as large. The next rewrite waits for twice as many flushes as the last one did."""
+        """Record that a job was stopped early, so that the next one asks for less.
+
+        The next merge is half as large. If full memory has stopped a rewrite, the next rewrite waits for twice as many
+        flushes as the last one did.
+        """
         if choice.flushes > 1:
             self._merge_cells = max(1, self._merge_cells // 2)
         elif is_memory_full:
@@ -238,7 +260,10 @@ def _partitions_in(
 
 
 def _reopen_wasteful(database: Database, least_share: float) -> None:
-    """Let a sweep look at the tidy partitions with many deleted rows. The TTL that was to drop them may be gone."""
+    """Mark the tidy partitions with many deleted rows for the sweep.
+
+    They were left for a TTL to drop, but that TTL may have been removed since.
+    """
     wasteful = [
         partition
         for page in database.files.pages
@@ -264,7 +289,10 @@ def _survey_for(work: PartitionWork) -> IndexSurvey | None:
 
 
 def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexSurvey | None:
-    """Leave partitions without urgent work to the round. If other changed ones are left, the choice must go on."""
+    """Mark partitions without urgent work as deferred, which leaves them to the round.
+
+    If other changed partitions remain, return an empty survey, so that the choice continues in another turn.
+    """
     deferred: dict[str, dict[Partition, PartitionState]] = {}
     for work in idle:
         deferred.setdefault(work.database, {})[work.partition] = PartitionState.DEFERRED
@@ -278,7 +306,7 @@ def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> IndexS
 def next_split(
     databases: Sequence[Usable], splits: Mapping[str, BucketSplit], most_bytes: float
 ) -> Choice | IndexSurvey | None:
-    """The latest file that mixes buckets which go to different groups, or a survey of files that may do so."""
+    """Choose the latest file with buckets that go to different groups, or a survey of files that may have such."""
     for usable in databases:
         path = usable.database.path
         if path not in splits:

@@ -58,7 +58,7 @@ class CompactionTask:
 
 
 class _Stopped(Exception):
-    """The job stops early, because a flush is more urgent, or the disk has no room."""
+    """The job stops early, because a flush is more urgent, or because the disk lacks space."""
 
 
 class CompactionJob(Job):
@@ -122,7 +122,10 @@ class CompactionJob(Job):
         return [each for each in written if each is not None]
 
     def _is_intact(self, file: DataFile) -> bool:
-        """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
+        """Compare a whole input file with its checksums, and record its damage if it has any.
+
+        Parquet's own checksums leave out the footer and the page headers, and a new file would hide damage there.
+        """
         try:
             verify_file(self._place.disk, f"{self._place.directory}/{file.directory_path}", file)
         except Corruption as damage:
@@ -131,6 +134,7 @@ class CompactionJob(Job):
         return True
 
     def _outputs(self) -> Layout:
+        """Decide which devices and columns each new file gets."""
         inputs = self._inputs
         keys = {key for _, index in inputs for key in index.keys}
         kind_cells = self._place.settings.kind_cells
@@ -182,7 +186,10 @@ class CompactionJob(Job):
         return present
 
     def _schema(self) -> SchemaTree:
-        """The schema of the job's catalog. The one in memory may lack series whose deletion is only in the log."""
+        """Load the schema that belongs to the job's catalog.
+
+        The schema in memory will not do, because it may lack series whose deletion is only in the log.
+        """
         try:
             return load_schema(self._place.disk, self._place.directory, self._root.schema)
         except Corruption as damage:
@@ -254,7 +261,7 @@ def save_compaction(
     checksums: FileChecksums,
     next_file: int,
 ) -> None:
-    """Make a catalog durable that names proved files instead of the chosen ones, and give it to the task."""
+    """Save a catalog that lists the proved new files instead of the chosen ones, and store it in the task."""
     database = task.choice.database
     root = replace(task.base.root, next_file=next_file, format=place.settings.format)
     # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.

@@ -64,7 +64,7 @@ def pieces_of(
 def row_group_reader(
     opened: OpenedFiles, source: Indexed, columns: frozenset[ColumnKey] | None
 ) -> Callable[[int], DeviceRows]:
-    """A function that returns a row group as it is stored. With `columns`, others need not be decoded."""
+    """Return a function that reads a row group as it is stored. With `columns`, others need not be decoded."""
     file, index = source
     reader = _reader_of(opened, source)
     per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
@@ -86,7 +86,7 @@ def first_visible_series(
     devices: frozenset[str],
     columns: frozenset[ColumnKey],
 ) -> tuple[str, ColumnKey] | None:
-    """One of these devices and columns with a point that no deletion hides. None if there is none."""
+    """Find one of these devices and columns that has a point which no deletion hides. Return None if there is none."""
     file, _ = source
     select = partial(select_devices, devices=devices)
     for piece in pieces_of(opened, source, deletions, (file.min_time, file.max_time), select, devices, columns):
@@ -98,7 +98,7 @@ def first_visible_series(
 
 
 def _reader_of(opened: OpenedFiles, source: Indexed) -> FileReader:
-    """A merge reads most columns once, so there is no cache."""
+    """Return a reader without a cache, because a merge reads most columns only once."""
     return FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), *source)
 
 
@@ -111,7 +111,11 @@ def _row_groups_with(source: Indexed, span: Span, devices: frozenset[str] | None
 
 
 def are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
-    """True if a new row group is larger than a piece, unless most rows are sparse and so take little memory."""
+    """Tell whether files have so many columns that they need a `WideMerge`.
+
+    They do if a new row group is larger than the piece that a merge handles at a time, unless most rows are sparse and
+    so take little memory.
+    """
     if settings.rows_per_row_group_with(columns) == settings.rows_per_piece_with(columns):
         return False
     dense_cells = sum([file.rows * len(index.types) for file, index in files if not index.is_sparse])
@@ -167,7 +171,7 @@ class WideMerge:
         return regrouped(merged(sources, row_target), row_target)
 
     def _row_group(self, first: Key, last: Key, bands: Sequence[Sequence[ColumnKey]]) -> DeviceRows | None:
-        """The merged rows from a first to a last key. None if they are several, and their strings do not fit."""
+        """Merge the rows from a first to a last key. Return None if there are several, and their strings do not fit."""
         overlapping = [
             (_reader_of(self.opened, source), row_group)
             for source in self.files

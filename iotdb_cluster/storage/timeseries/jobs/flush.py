@@ -56,7 +56,7 @@ _COUNTED_FILES_MAX = 1_024
 
 @dataclass(frozen=True, slots=True)
 class DatabaseToFlush:
-    """A database when the flush began. `memory` no longer changes."""
+    """The state of a database when the flush began. `memory` no longer changes."""
 
     path: str
     files: FileSet
@@ -137,7 +137,7 @@ class FlushJob(Job):
         return {path: after_flush(base.epochs.get(path, ()), base.covered.index, changed[path]) for path in changed}
 
     def _flushed(self, database: DatabaseToFlush) -> FileSet:
-        """The files of a database after the flush."""
+        """Write and prove the new files of a database, and return all its files after the flush."""
         files = self._after_deletions(database)
         if not database.memory:
             return files
@@ -196,7 +196,7 @@ class FlushJob(Job):
 
 
 def _by_partition(blocks: Sequence[DeviceRows], files: FileSet) -> Iterator[list[DeviceRows]]:
-    """The rows of blocks, for each partition that has some. They may cause a partition to be halved."""
+    """Divide the rows of blocks by partition. The new rows may cause a partition to be halved."""
     for span, parts in _by_span(blocks, files.span_at):
         spans = files.spans_for(span, [Load(*_times_of(rows), rows.points) for rows in parts])
         for _, own in _by_span(parts, partial(_span_among, spans)):
@@ -204,7 +204,7 @@ def _by_partition(blocks: Sequence[DeviceRows], files: FileSet) -> Iterator[list
 
 
 def _by_span(blocks: Sequence[DeviceRows], span_at: Callable[[int], Span]) -> Iterator[tuple[Span, list[DeviceRows]]]:
-    """Divide rows among spans. It visits only those with rows, although years of others may lie between them."""
+    """Divide rows among spans. Only the spans with rows are visited, although years may lie between them."""
     found: dict[Span, list[DeviceRows]] = {}
     span: Span | None = None
     for rows in blocks:

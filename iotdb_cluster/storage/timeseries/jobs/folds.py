@@ -1,4 +1,4 @@
-"""Decides when late or deleted points are worth a fold, which writes much for a small change.
+"""Decides when late or deleted points are worth a *fold*: a compaction that writes much for a small change.
 
 Late points slow down only the readers of their own device. A device with a wrong clock sends some with each flush, for
 years. So a fold must either change a fair share of what it writes, or be rare:
@@ -41,7 +41,7 @@ Flushes = Sequence[Sequence[DataFile]]
 
 
 class Overlap(NamedTuple):
-    """Shares of all rows of a partition."""
+    """How much the flushes of a partition overlap in time, as shares of all its rows."""
 
     late: float
     """The rows of a device in the flushes that begin before the end of its older rows."""
@@ -50,7 +50,7 @@ class Overlap(NamedTuple):
 
 
 class FoldPolicy:
-    """Remembers the folds of a store since its last sweep."""
+    """Decides which folds are worthwhile. It remembers the files that were folded since the store's last sweep."""
 
     def __init__(self) -> None:
         self._folded: set[str] = set()
@@ -88,14 +88,17 @@ class FoldPolicy:
         return has_many or overlap.slowed >= _SLOWED_SHARE
 
     def wants_rewrite(self, file: DataFile) -> bool:
-        """True if a file should be written without its deleted rows. Not if they have expired, and more will follow."""
+        """Tell whether a file should be written again without its deleted rows.
+
+        Expired rows do not count, because more of the file will expire soon.
+        """
         if file.facts is None or file.facts.deleted is None or file.directory_path in self._folded:
             return False
         takes_any = self.is_sweeping and self._sweep_bytes > 0
         return file.facts.deleted.final > (0 if takes_any else _DELETED_SHARE * file.rows)
 
     def allows_freeing(self, file: DataFile, expiry_times: Iterable[int]) -> bool:
-        """True if a file of which much is gone may be written again now."""
+        """Tell whether a file with many deleted rows may be written again now."""
         is_expiring = any(file.min_time <= time < file.max_time for time in expiry_times)
         return file.directory_path not in self._folded and (self.is_sweeping or not is_expiring)
 
@@ -105,7 +108,10 @@ def span_of(files: Sequence[DataFile]) -> Span:
 
 
 def _reach_back(spans: Sequence[Span], edge: int) -> bool:
-    """True if a flush begins before the end of an older one. Otherwise nobody needs to look at its devices."""
+    """Tell whether a flush begins at least `edge` before the end of an older one.
+
+    If none does, the times of the single devices need not be compared.
+    """
     ends = accumulate((last for _, last in spans), max)
     return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
 

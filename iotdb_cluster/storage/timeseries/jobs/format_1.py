@@ -105,7 +105,7 @@ def _respelled_series(database: DatabaseContent) -> tuple[SeriesRun, ...]:
 
 
 class _Output(NamedTuple):
-    """What one new file takes from an old one."""
+    """The device and the columns that one new file takes from an old one."""
 
     renamed_device: str | None
     """A device with a new name gets a file of its own, because rows are sorted by device."""
@@ -113,7 +113,7 @@ class _Output(NamedTuple):
 
 
 class _Converter:
-    """Writes the files of one database again."""
+    """Converts the data files of one database from format 1."""
 
     def __init__(self, place: StoreDirectory, database: DatabaseContent, deletions: Sequence[Deletion]) -> None:
         self._place = place
@@ -121,7 +121,7 @@ class _Converter:
         self._series = {(one.schema.path, one.schema.data_type) for one in database.series}
 
     def converted(self, file: DataFile, name_here: str, new_names: Iterator[str]) -> Iterator[DataFile]:
-        """The new files for an old one. They have its version, and no device is in two of them."""
+        """Write and yield the new files for an old one. They have its version, and no device is in two of them."""
         place = self._place
         path = f"{place.directory}/{file.database}/{name_here}"
         verify_file(place.disk, path, file)

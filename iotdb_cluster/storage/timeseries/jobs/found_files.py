@@ -1,4 +1,4 @@
-"""Makes a manifest anew from the data files of a directory, for a repair or a rescue that has lost the catalog."""
+"""Builds a new manifest from the data files of a directory, for a repair or a rescue after the catalog was lost."""
 
 import json
 from collections.abc import Iterable
@@ -25,7 +25,7 @@ _FOOTER_ERRORS = (pa.ArrowException, OSError, MalformedInput, KeyError, ValueErr
 
 
 class FileOrigin(NamedTuple):
-    """The group that wrote a file, the last entry of its log that it had flushed by then, and the version there.
+    """Where a file was written: the group, the last log entry that it had flushed by then, and the file's version.
 
     A file that was converted from format 1 names none of them.
     """
@@ -47,7 +47,7 @@ class FoundFile(NamedTuple):
 
     @property
     def order(self) -> tuple[bool, int, int]:
-        """At equal times, the point of the file with the greater order counts.
+        """The key that sorts files from oldest to newest. Of two points with one timestamp, the newer file's counts.
 
         Versions count within one group. What has moved here is older than what the group has flushed itself.
         """
@@ -55,7 +55,7 @@ class FoundFile(NamedTuple):
 
 
 def read_origin(disk: Disk, path: str) -> FileOrigin:
-    """Raise `Corruption` if the footer of the file has none."""
+    """Read the origin of a data file from its footer. Raise `Corruption` if the footer has none."""
     try:
         texts = pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))).metadata
         origin = json.loads(texts[ORIGIN_KEY.encode()])
@@ -67,7 +67,10 @@ def read_origin(disk: Disk, path: str) -> FileOrigin:
 
 
 def describe_file(disk: Disk, directory: str, path: str) -> FoundFile:
-    """Read a whole file of a group's directory. Raise `Corruption` if the checksums of its pages show damage."""
+    """Read a whole data file, and reconstruct its catalog entry.
+
+    Raise `Corruption` if the checksums of its pages show damage.
+    """
     full_path = f"{directory}/{path}"
     checksums = Checksums()
     while block := read_stored(disk, full_path, checksums.size, CHECK_BLOCK_BYTES):

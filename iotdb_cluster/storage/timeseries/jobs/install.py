@@ -38,7 +38,7 @@ class InstallTask:
 
 
 class InstallJob(Job):
-    """Moves staged files into the group's directory, and makes a catalog durable that names them and the kept ones.
+    """Moves staged files into the group's directory, and saves a catalog that lists them and the kept files.
 
     That one write switches files, schema, deletions and the covered entry together. A crash before it leaves the old
     content whole.
@@ -86,6 +86,7 @@ class InstallJob(Job):
             self._access.keep_index(file, index)
 
     def _check(self, file: DataFile, own: Mapping[str, DataFile]) -> None:
+        """Raise `MalformedInput` unless a file of the snapshot is staged with an intact footer, or is already here."""
         path = self._task.staged.get(file.directory_path)
         if path is None:
             kept = own.get(file.directory_path)
@@ -101,7 +102,10 @@ class InstallJob(Job):
                 raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
 
     def _file_set(self, database: DatabaseContent, received: Manifest, own: Mapping[str, DataFile]) -> FileSet:
-        """Kept files stay in their partitions. Otherwise compaction would look at the whole history again."""
+        """Move the fetched files of a database into place, and return them together with the kept files.
+
+        Kept files stay in their partitions. Otherwise compaction would look at the whole history again.
+        """
         known = DatabaseDeletions.of(received, database.path)
         kept: list[DataFile] = []
         fetched: list[DataFile] = []
@@ -131,7 +135,10 @@ class InstallJob(Job):
 
 
 def _with_facts_of(own: DataFile, file: DataFile, deletions: Sequence[Deletion]) -> DataFile:
-    """Other deletions than before may affect a kept file, so a survey must count its deleted rows again."""
+    """Return `file` with the facts of the store's own copy, but without its count of deleted rows.
+
+    Other deletions than before may affect a kept file, so a survey must count these rows again.
+    """
     file = replace(file, facts=None if own.facts is None else replace(own.facts, deleted=NO_DELETED_ROWS))
     return uncounted(file) if hiding_in(file, deletions) else file
 

@@ -33,7 +33,10 @@ class StoreDirectory:
     empty_directories: EmptyDirectories = field(default_factory=EmptyDirectories)
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
-        """A new file of a database. It will be written without the points that `base` has deleted."""
+        """Return the plan for a new file of a database.
+
+        It will be written without the points that `base` has deleted.
+        """
         group, covered = self.directory.rpartition("/")[2], base.covered
         return FilePlan(
             directory=self.directory,

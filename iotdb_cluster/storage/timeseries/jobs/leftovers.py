@@ -63,11 +63,12 @@ class EmptyDirectories:
         self._is_closed = False
 
     def close(self) -> None:
-        """Remove no file from now on. A reader may outlive its store, and the next store uses the same names."""
+        """Stop removing files. A reader may outlive its store, and the next store uses the same file names."""
         with self.lock:
             self._is_closed = True
 
     def remove_file(self, disk: Disk, directory: str, path: str) -> None:
+        """Remove a file, and remember that the directory of its database may now be empty."""
         with self.lock:
             if self._is_closed:
                 return
@@ -76,6 +77,7 @@ class EmptyDirectories:
                 self._candidates.add(database)
 
     def remove(self, disk: Disk, directory: str, manifest: Manifest) -> None:
+        """Remove the empty directories of databases that the manifest no longer lists, unless a move is recorded."""
         with self.lock:
             dropped = self._candidates - {database.path for database in manifest.databases}
             if not dropped or recorded_moves(disk, directory):

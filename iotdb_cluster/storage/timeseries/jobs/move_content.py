@@ -1,4 +1,4 @@
-"""The databases of a slot move, as one store sends them to another.
+"""Describes the databases that one store sends to another when slots move.
 
 A member of the source offers its files and a `MoveContent`. The members of the target pull the files. They add the
 databases to their own when they apply the install entry. Numbers of deletions, versions of files and the order of
@@ -54,11 +54,17 @@ class MoveContent:
         return sum(file.size for file in self.files)
 
     def without_files(self) -> "MoveContent":
-        """What all replicas of the source agree on. Each has other files, with other deletions left to apply."""
+        """Return the content without files and deletions.
+
+        That is the part on which all replicas of the source agree.
+        """
         return replace(self, databases=tuple(replace(each, files=()) for each in self.databases), deletions=())
 
     def with_files_of(self, own: "MoveContent") -> "MoveContent | None":
-        """This content with the files and deletions of another replica's. None if that lacks one of the databases."""
+        """Return this content with the files and deletions of another replica.
+
+        Return None if that replica lacks one of the databases.
+        """
         files = {(each.path, each.generation): each.files for each in own.databases}
         if any((each.path, each.generation) not in files for each in self.databases):
             return None
@@ -151,7 +157,7 @@ def move_prefix(move: int) -> str:
 
 
 def move_of(name: str) -> int | None:
-    """The move that brought a file, complete or not. None for a file that this group flushed."""
+    """Return the number of the move that brought a file, complete or not. Return None for the group's own files."""
     word, _, rest = name.partition("-")
     number = rest.partition("-")[0]
     return int(number) if word == "move" and number.isascii() and number.isdigit() else None
@@ -159,14 +165,14 @@ def move_of(name: str) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class TranslatedMove:
-    """The content of a move with the numbers of its target."""
+    """The content of a move, with its versions, deletions and series renumbered for the target."""
 
     databases: tuple[DatabaseContent, ...]
     deletions: tuple[Deletion, ...]
 
 
 def translated(content: MoveContent, move: int, next_deletion: int, next_created: int) -> TranslatedMove:
-    """Translate a content for a store whose next deletion and next series get these numbers.
+    """Renumber the content of a move for a store whose next deletion and next series get these numbers.
 
     Each deletion affects the same files as at the source. Files get versions up to 0, so they are older than all files
     that the target flushes itself.

@@ -1,4 +1,6 @@
-"""Encodes the sealed files of a move as the changes since its record, because writers wait while they are written.
+"""Encodes the *seal* of a move: the final list of its files, after the source has stopped taking writes.
+
+Writers wait while the seal is written. So it has only the changes since the *record*, the earlier list of the files.
 
 The bytes are a manifest with the databases, the deletions and the files that the record lacks. If its `context` is
 empty, it needs no record. Otherwise `context` is the SHA-256 of the record, followed by runs of
@@ -22,7 +24,7 @@ _RUN = struct.Struct(">I?q")
 
 
 def encode_seal(content: MoveContent, record: bytes) -> bytes:
-    """The result names all files itself if the record is empty or damaged."""
+    """Encode a content as its changes since the record. If the record is empty or damaged, list all files instead."""
     try:
         recorded = MoveContent.decode(record).files
     except MalformedInput:
@@ -46,7 +48,11 @@ def encode_seal(content: MoveContent, record: bytes) -> bytes:
 
 @lru_cache(4)
 def decode_seal(seal: bytes, record: bytes) -> MoveContent:
-    """Raise `MalformedInput` if the seal is damaged, or was made for another record. Several steps read each seal."""
+    """Return the content that a seal and its record describe together.
+
+    Raise `MalformedInput` if the seal is damaged, or was made for another record. The result is cached, because several
+    steps read each seal.
+    """
     changes = Manifest.decode(seal)
     files = {database.path: list(database.files) for database in changes.databases}
     for file in _kept_files(changes.context, record) if changes.context else ():

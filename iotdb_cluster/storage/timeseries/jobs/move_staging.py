@@ -1,4 +1,4 @@
-"""Files of a slot move that a target pulls, possibly over several starts.
+"""Keeps the files that the target of a slot move has pulled so far, also across restarts.
 
 A file is stored in the directory of its database. Its name contains the number of the move and its digest. A start
 removes the files unless the record of the move, `moves/{number}`, exists.
@@ -22,7 +22,7 @@ SEALED_SUFFIX = ".sealed"
 
 @dataclass(frozen=True, slots=True)
 class MoveStaging:
-    """The files of one move in a target's directory. For one thread at a time."""
+    """The files of one move in the target's directory. Only one thread at a time may use it."""
 
     disk: Disk
     directory: str
@@ -84,7 +84,10 @@ class MoveStaging:
         return f"{self.directory}/{file.database}/{staged_name(self.move, file)}"
 
     def missing(self, content: MoveContent) -> tuple[DataFile, ...]:
-        """One listing for each database finds them, because writers may be waiting."""
+        """Return the files that have not been pulled yet.
+
+        It lists each directory once instead of testing each file, because writers may be waiting.
+        """
         names = {path: set(self.disk.list_directory(f"{self.directory}/{path}")) for path in content.paths}
         return tuple(file for file in content.files if staged_name(self.move, file) not in names[file.database])
 

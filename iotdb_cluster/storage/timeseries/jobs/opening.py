@@ -1,4 +1,4 @@
-"""What a start reads of a store: the catalog, the list of its directory, and the footers of the latest files."""
+"""Opens the files of a store when a node starts: the catalog, the directory listing and the latest footers."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -31,7 +31,7 @@ log = structlog.get_logger()
 
 
 def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
-    """The catalog of a directory. Format 1 is converted. Raise `Corruption`."""
+    """Load the catalog of a directory, after converting a store of format 1. Raise `Corruption`."""
     disk, directory = place.disk, place.directory
     stored = current_list(disk, directory, place.settings, at_least)
     if isinstance(stored, Manifest) and stored.version != MANIFEST_VERSION:
@@ -75,7 +75,7 @@ def _latest_files(catalog: Catalog, count: int) -> list[DataFile]:
 
 
 def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | None:
-    """What a damaged store says about its files. None if that list is damaged, missing or known to be outdated.
+    """Load the catalog of a damaged store. Return None if it is damaged, missing or known to be outdated.
 
     Even so it may be outdated, so it must not decide which files are removed.
     """
@@ -91,7 +91,9 @@ def surviving_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog | No
 
 
 def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) -> Catalog:
-    """A catalog with the intact data files of the directory. It reads them all, and passes each size to `on_read`.
+    """Build a catalog from the intact data files of the directory.
+
+    It reads every file, and passes the size of each intact one to `on_read`.
 
     It has no deletions, and may have the leftovers of jobs. So only checksums can tell which of its periods are right.
     """
@@ -114,7 +116,11 @@ def catalog_from_footers(place: StoreDirectory, on_read: Callable[[int], None]) 
 
 
 def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:
-    """An install must overwrite no data file, page or schema file. A rescue may need them until it is durable."""
+    """Return the catalog with a next file number above that of every file in the directory.
+
+    An install must overwrite no data file, page or schema file, because a rescue may need them until the install is
+    durable.
+    """
     disk, directory = place.disk, place.directory
     others = [name.removeprefix(PAGE_PREFIX).removeprefix(SCHEMA_PREFIX) for name in disk.list_directory(directory)]
     last_file = max(map(file_number, [*data_files_in(disk, directory), *others]), default=0)
@@ -122,14 +128,17 @@ def _with_unused_names(place: StoreDirectory, catalog: Catalog) -> Catalog:
 
 
 def missing_files(place: StoreDirectory, catalog: Catalog) -> dict[str, Corruption]:
-    """The data files that a catalog names in vain, by their paths in its directory."""
+    """Find the data files that a catalog lists but the disk lacks.
+
+    Return the damage by their paths in the directory.
+    """
     present = set(data_files_in(place.disk, place.directory))
     missing = [file.directory_path for file in catalog.files if file.directory_path not in present]
     return {path: Corruption(f"{place.directory}/{path}", 0, "the file is missing", WAY_OUT) for path in missing}
 
 
 def keep_unnamed_files(place: StoreDirectory, catalog: Catalog) -> None:
-    """Move aside what a start would remove from the directories of databases, because the store has damage.
+    """Move aside the files of databases that the catalog does not list. In a damaged store, they must not be deleted.
 
     A missing file may only have been renamed, and the inputs of a merge may have the rows of its damaged result.
     """

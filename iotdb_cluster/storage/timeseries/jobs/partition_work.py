@@ -1,8 +1,12 @@
 """Finds the compactions that one partition needs.
 
-Merged files get the greatest of their versions. So a merge takes all files of its partition from its least to its
-greatest version, and none of them may cross a border. Otherwise an overwritten point would return. It may leave out
-only files that share no device with its own. A file that is split or written again keeps its version.
+If two files have a point of the same series and timestamp, the file with the greater *version* counts. A *flush* here
+means all files of one version, even if a merge has written them. Merged files get the greatest version of their inputs.
+So if versions 1 and 3 were merged without 2, a value that 2 had overwritten would return.
+
+Therefore a merge takes all files of its partition from its least to its greatest version, and none of them may cross a
+border of the partition. It may leave out only files that share no device with its own. Files that may be merged with
+each other form a *family*. A file that is split or written again alone keeps its version.
 
 A tile takes part in no merge here. `ordering/` puts late points into their tiles.
 """
@@ -117,7 +121,7 @@ class _Flush:
 
 
 class PartitionWork:
-    """The possible compactions of one partition. All of its `files` must be surveyed before any is asked for.
+    """Lists the possible compactions of one partition. All of its `files` must be surveyed before it is asked for any.
 
     Most questions need only the facts of the files. `index_of` is called for the others, and may raise.
     """
@@ -131,7 +135,7 @@ class PartitionWork:
         index_of: IndexOf,
         times: DatabaseTimes = _NO_TIMES,
     ) -> None:
-        """Files before `least_version` are left alone. `settings` have the present limits of a merge."""
+        """Look at the files of a partition from `least_version` on. `settings` have the current limits of a merge."""
         self.partition = partition
         self.database = partition.files[0].database
         self._all_files = files
@@ -176,21 +180,22 @@ class PartitionWork:
         return len(list(islice(spans, 1 + _COUNTED_BORDERS))) - 1
 
     def _mergeable(self) -> Iterator[list[_Flush]]:
-        """Neighbouring flushes of which no file crosses a border."""
+        """Yield the runs of neighbouring flushes in which no file crosses a border of the partition."""
         for flushes in self._families:
             for borders, adjacent in groupby(flushes, lambda flush: flush.borders):
                 if not borders:
                     yield list(adjacent)
 
     def merges(self) -> Iterator[Choice]:
-        """Runs of flushes with a similar size."""
+        """Yield a merge for each run of flushes with a similar size that is worth merging."""
         for flushes in self._mergeable():
             yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
-        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left.
+        """Yield a rewrite for each flush with many deleted rows or deletions.
 
-        Any rows of buckets that have moved away count, because people add a node to get that room.
+        At most `most_bytes` of the flush may be left afterwards. Any rows of buckets that have moved away are reason
+        enough, because people add a node to free that disk space.
         """
         settings = self._settings
         for flush in (flush for flushes in self._families for flush in flushes if flush.left_bytes <= most_bytes):
@@ -202,7 +207,10 @@ class PartitionWork:
                 yield self._choice([flush])
 
     def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
-        """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
+        """Yield the jobs that write much for a small change.
+
+        The change may be late or deleted points, a new border, or an earlier format.
+        """
         for flushes in self._families:
             yield from self._folds_of(flushes, policy, most_bytes)
 
@@ -230,10 +238,11 @@ class PartitionWork:
         return is_wasteful and policy.allows_freeing(file, times.expiry_times)
 
     def _tolerated_borders(self, flush: _Flush) -> int:
-        """A file across a border joins two partitions into one range of a copy, so it is split.
+        """Return how many partition borders the files of a flush may cross without being split.
 
-        But neither an upgrade nor a move may write a whole history again. Files from before format 10 have no range of
-        series, and the regions that moves bring together are several families.
+        Usually that is none, because such a file joins two partitions into one range of a copy. But neither an upgrade
+        nor a move may write a whole history again. So one border is tolerated for files from before format 10, and in a
+        partition with several families, which moves bring together.
         """
         is_earlier = any(file.series is None for file in flush.files)
         return 1 if is_earlier or len(self._families) > 1 else 0
@@ -305,9 +314,10 @@ def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf)
 
 
 def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
-    """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
+    """Return the flush at `start` and the older ones that may be merged with it, and whether that merge is full.
 
-    None is much larger than all newer ones together. So a file must grow a lot before its points are written again.
+    It is full if one more flush like the first would exceed the limits. No flush in it is much larger than all newer
+    ones together, so a file must grow a lot before its points are written again.
     """
     first = flushes[start]
     run, size, cells = [first], first.size, first.cells
@@ -330,7 +340,7 @@ def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
 
 
 def _are_in_order(run: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> bool:
-    """True if a merge would only put files one behind the other.
+    """Tell whether a merge would only append the files to each other, and so gain little.
 
     Each device then has many rows in each file, and those of newer files are later.
     """

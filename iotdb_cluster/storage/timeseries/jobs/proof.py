@@ -28,7 +28,7 @@ OnProved = Callable[[str, FileChecksums, FileSet], None]
 
 
 def prove_flush(visible: VisibleFiles, memory: MemoryTable, written: Sequence[Indexed]) -> FileChecksums:
-    """The new files of a database must have the visible points of its memory."""
+    """Check that the new files of a database have exactly the visible points of its memory table."""
     blocks = [(visible.widened.convert(rows), clean) for rows, clean in memory.parts()]
     return _read_back(visible, written, checksum_of_blocks(blocks, visible.deletions))
 
@@ -40,7 +40,10 @@ def prove_compaction(
     all_files: FileSet,
     index_of: Callable[[DataFile], FileIndex],
 ) -> FileChecksums:
-    """The new files must have the visible points of the inputs, also beside the files that stay."""
+    """Check that the new files have exactly the visible points of the inputs.
+
+    Also check that their version does not change which points of the remaining files count.
+    """
     checksums = _read_back(visible, written, visible.checksum(_by_version(inputs)))
     if passed := _passed_files(inputs, written, all_files, index_of):
         selection = Selection.all_of(inputs)
@@ -56,14 +59,14 @@ def prove_compaction(
 def prove_selection(
     visible: VisibleFiles, inputs: Sequence[Indexed], selection: Selection, written: Sequence[Indexed]
 ) -> FileChecksums:
-    """The new files must have the visible points of some series of the inputs."""
+    """Check that the new files have exactly the visible points of some series of the inputs."""
     return _read_back(visible, written, visible.checksum(_by_version(inputs), selection))
 
 
 def _passed_files(
     inputs: Sequence[Indexed], written: Sequence[Indexed], all_files: FileSet, index_of: Callable[[DataFile], FileIndex]
 ) -> list[Indexed]:
-    """The untouched files whose points a point of the job may overtake, because it gets another version.
+    """Find the other files whose points may be overtaken by a point of the job, because that gets another version.
 
     A file that is older than all inputs and outputs loses against the same points as before, and a newer one wins
     against them. So these need not be read, however large they are.
@@ -83,7 +86,10 @@ def _by_version(files: Sequence[Indexed]) -> list[Indexed]:
 
 
 def _read_back(visible: VisibleFiles, written: Sequence[Indexed], expected: Checksum) -> FileChecksums:
-    """New files have each point once, in its present type. So all that they store counts, and nothing may hide it."""
+    """Read the new files, compare the sum of their checksums with `expected`, and return the checksum of each.
+
+    New files have each point once, in its present type. So every stored point counts, and no deletion may hide one.
+    """
     checksums = {file: _stored_checksum(visible, file, index) for file, index in written}
     found = sum(checksums.values(), Checksum())
     if found.points != expected.points:

@@ -1,7 +1,7 @@
-"""Gets the space of deleted points back while the disk is low, and says which of it still waits, and why.
+"""Reclaims the disk space of deleted points while the disk is low, and reports how much still waits, and why.
 
-Usually compaction waits until much of a file is deleted, to save writes. On a low disk, space matters more. A user who
-deletes points and gains no room would delete more of them.
+Usually compaction waits until much of a file is deleted, to save writes. On a nearly full disk, space matters more: a
+user who deletes points and gains no space would delete more of them.
 """
 
 from collections.abc import Iterable, Iterator
@@ -17,7 +17,7 @@ _COMPARED_FILES_MAX = 1_024
 
 
 class Reclaim(NamedTuple):
-    """Which files may be written again without their deleted points."""
+    """The conditions under which a file may be written again without its deleted points."""
 
     least_share: float
     """So much of a file must be deleted. Otherwise a TTL would have the oldest file rewritten each minute."""
@@ -26,14 +26,17 @@ class Reclaim(NamedTuple):
 
 
 class Reclaimer:
-    """Chooses single files, since these need the least room. Each one that is done makes room for a larger one."""
+    """Chooses the files to rewrite on a low disk, one at a time, because a single file needs the least free space.
+
+    Each finished rewrite frees space for a larger one.
+    """
 
     def __init__(self) -> None:
         self._underestimated: dict[str, int] = {}
         """For each file whose rewrite has stopped, the room that the next attempt waits for."""
 
     def choose(self, files: Iterable[DataFile], reclaim: Reclaim) -> Choice | None:
-        """Of the files that fit, the one that frees most for each byte that is written."""
+        """Choose the file that frees the most space per written byte, among those whose rewrite fits on the disk."""
         ready = (file for file in files if self._wait_of(file, reclaim) is Wait.TURN)
         file = max(islice(ready, _COMPARED_FILES_MAX), key=lambda file: file.deleted_share, default=None)
         if file is None:
@@ -41,16 +44,17 @@ class Reclaimer:
         return Choice(file.database, (file,))
 
     def note_stopped(self, choice: Choice) -> None:
-        """The new file did not fit. The estimate counts values, but the deleted ones may have taken few bytes.
+        """Record that a rewrite did not fit on the disk, so that each further attempt waits for more free space.
 
-        With widened series, the new file may even be larger than the old one. So each further attempt needs more room.
+        The estimate counts values, but the deleted ones may have taken few bytes. With widened series, the new file may
+        even be larger than the old one.
         """
         for file in choice.files:
             tried_bytes = self._underestimated.get(file.directory_path, 0)
             self._underestimated[file.directory_path] = max(file.size, 2 * tried_bytes)
 
     def waiting(self, files: Iterable[DataFile], reclaim: Reclaim) -> Iterator[WaitingSpace]:
-        """For any thread."""
+        """Yield the deleted bytes of each file, and why they have not been reclaimed yet. Any thread may call it."""
         for file in files:
             if size := file.deleted_bytes:
                 wait = self._wait_of(file, reclaim)

@@ -30,7 +30,7 @@ class SnapshotFile:
 
     @property
     def index(self) -> FileIndex:
-        """It may have to be read from the disk. Raise `FileDamaged`."""
+        """The index of the file, which may have to be read from the disk. Raise `FileDamaged`."""
         return self.access.index_of(self.file)
 
     @property
@@ -45,7 +45,7 @@ class SnapshotFile:
 
     @property
     def directory_path(self) -> str:
-        """`{database}/{name}`. `install` uses it to find the staged file."""
+        """The path `{database}/{name}` within the store's directory. `install` uses it to find the staged file."""
         return self.file.directory_path
 
 
@@ -109,6 +109,7 @@ def snapshot_of(manifest: Manifest, directory: str, access: FileAccess, pins: tu
 
 
 def restricted(manifest: Manifest, databases: set[str]) -> Manifest:
+    """Return a manifest with only these databases, and the deletions that concern them."""
     kept = tuple(database for database in manifest.databases if database.path in databases)
     deletions = tuple(d for d in manifest.deletions if any(concerns(d, database.path) for database in kept))
     return replace(manifest, databases=kept, deletions=deletions)

@@ -42,7 +42,10 @@ class SurveyTask:
 
 
 class SurveyJob(Job):
-    """Like a compaction, it knows only the deletions of the catalog. It notes a damaged file, and goes on."""
+    """Loads the indexes of some files, and completes their facts.
+
+    Like a compaction, it knows only the deletions of the catalog. If a file is damaged, it records that and continues.
+    """
 
     def __init__(
         self,

@@ -40,7 +40,7 @@ _Key = tuple[str, int]
 
 
 class _Share(NamedTuple):
-    """The rows whose device and time have a hash with this remainder."""
+    """A fraction of all rows: those whose hash of device and time leaves this remainder."""
 
     remainder: int
     divisor: int
@@ -79,7 +79,10 @@ class VisibleFiles:
     check_stop: Callable[[], None]
 
     def checksum(self, files: Sequence[Indexed], selection: Selection | None = None) -> Checksum:
-        """Later files replace the points of earlier ones. Raise `FileDamaged`, or what `check_stop` raises."""
+        """Compute the checksum of the visible points of some files.
+
+        Later files replace the points of earlier ones. Raise `FileDamaged`, or what `check_stop` raises.
+        """
         selection = selection or Selection.all_of(files)
         total = Checksum()
         for related in related_sets(files):
@@ -89,7 +92,11 @@ class VisibleFiles:
         return total
 
     def _bands(self, files: Sequence[Indexed], selected: frozenset[str]) -> Iterator[frozenset[str]]:
-        """A row group of each file is in memory. So those of wide files are read with some columns at a time."""
+        """Divide the selected measurements into sets that are read together.
+
+        One row group of each file is in memory at a time, so wide files are read with only some of their columns at
+        once.
+        """
         names = sorted(selected & Selection.all_of(files).names)
         piece_cells = self.place.settings.piece_cells
         shapes = [(max(index.row_groups), len(index.keys)) for _, index in files if not index.is_sparse]
@@ -99,13 +106,20 @@ class VisibleFiles:
             yield frozenset(names[low : low + width])
 
     def _shares(self, files: Sequence[Indexed], names: frozenset[str]) -> list[_Share]:
-        """If very many row groups overlap, the files are read several times, and only some rows are kept each time."""
+        """Divide the rows into as many shares as memory requires. The files are read once for each share.
+
+        There is more than one share only if very many row groups overlap.
+        """
         limit_bytes = 2 * self.place.settings.held_bytes
         count = 1 if len(files) == 1 else min(len(files), ceil(_overlapping_bytes(files, names) / limit_bytes))
         return [_Share(remainder, count) for remainder in range(count)]
 
     def _checksum_of_band(self, files: Sequence[Indexed], selection: Selection, share: _Share) -> Checksum:
-        """Take the rows of all files up to the next end of a row group. So rows with one key come in the same step."""
+        """Compute the checksum of some measurements in one share of the rows.
+
+        Each step takes the rows of all files up to the next end of a row group, so rows with the same key come in the
+        same step.
+        """
         opened = OpenedFiles(self.place.disk, self.place.directory, _FOOTERS_BYTES, self.place.health)
         cursors = [_Cursor(opened, source, selection, share) for source in files]
         total = Checksum()
@@ -118,7 +132,10 @@ class VisibleFiles:
 
 
 def related_sets(files: Sequence[Indexed]) -> Iterator[list[Indexed]]:
-    """Only files with common times, devices and measurements can replace each other's points. Sets keep their order."""
+    """Divide files into sets that can be checked separately. Each set keeps the order of its files.
+
+    Only files with common times, devices and measurements can replace each other's points.
+    """
     spans = [(file.min_time, file.max_time) for file, _ in files]
     for _, _, overlapping in overlapping_sets(sorted(range(len(files)), key=spans.__getitem__), spans.__getitem__):
         for of_devices, _ in connected_sets(overlapping, lambda at: files[at][1].devices):
@@ -140,7 +157,7 @@ def _overlapping_bytes(files: Sequence[Indexed], names: frozenset[str]) -> int:
 
 
 class _Cursor:
-    """The selected rows of a file that were not taken yet. A row group is read when its first row is due.
+    """Reads the selected rows of one file step by step. A row group is decoded when its first row is due.
 
     Strings are hashed at once, so that their length adds nothing to what the cursors of all files hold.
     """
@@ -170,7 +187,7 @@ class _Cursor:
         return self._index.last_key_of(self._row_groups[0])
 
     def take(self, bound: _Key) -> list[DeviceRows]:
-        """The rows up to a key, which is not after `last_key`."""
+        """Remove and return the rows up to a key, which must not be after `last_key`."""
         if bound < self._index.first_key_of(self._row_groups[0]):
             return []
         rows = self._next_rows() if self._rest is None else self._rest
@@ -187,7 +204,10 @@ class _Cursor:
         return with_hashed_texts(self._selected(self._share.of(stored)))
 
     def _selected(self, rows: DeviceRows) -> DeviceRows:
-        """A sparse file returns all its columns."""
+        """Keep only the selected devices and measurements.
+
+        A sparse file returns all its columns, whichever were asked for.
+        """
         selection = self._selection
         if isinstance(rows.columns, SparseColumns) and not selection.names.issuperset(self._index.columns):
             cells = {
