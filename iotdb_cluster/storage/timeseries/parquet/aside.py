@@ -19,7 +19,7 @@ UNFINISHED_SUFFIX = ".part"
 
 
 def move_aside(disk: Disk, path: str) -> None:
-    """Do nothing if the file is missing."""
+    """Move a file into the directory `damaged`. Do nothing if the file is missing."""
     if disk.exists(path):
         disk.rename(path, _free_aside_path(disk, path))
 
@@ -59,7 +59,10 @@ def _are_equal(disk: Disk, path: str, other: str) -> bool:
 
 
 def _blocks(disk: Disk, path: str) -> Iterator[bytes]:
-    """A block with a bad sector becomes zeros, so that the later blocks keep their offsets."""
+    """Yield the bytes of a file block by block.
+
+    A block with a bad sector becomes zeros, so that the later blocks keep their offsets.
+    """
     size = disk.size(path)
     for offset in range(0, size, CHECK_BLOCK_BYTES):
         length = min(CHECK_BLOCK_BYTES, size - offset)
@@ -74,7 +77,10 @@ def _free_aside_path(disk: Disk, path: str) -> str:
 
 
 def _aside_paths(path: str) -> Iterator[str]:
-    """The first file of a path keeps that path. Later ones lie in numbered directories."""
+    """Yield the possible places for a file in `damaged`.
+
+    The first is its own path, and the others are that path in numbered directories.
+    """
     yield f"{ASIDE_DIRECTORY}/{path}"
     for number in count(2):
         yield f"{ASIDE_DIRECTORY}/{number}/{path}"

@@ -1,8 +1,13 @@
-"""The catalog is the durable list of a store's content (docs/internals/storage.md, "The manifest").
+"""Saves and loads the *catalog*, the durable list of a store's content (docs/internals/storage.md, "The manifest").
 
-Its root is the file `manifest`, which is replaced atomically. The root has the latest page of each database, and names
-a file for each earlier page, with its size and checksum. Such a file never changes. So a job writes the root, and only
-the pages that it has changed. Before `Feature.STORED_PARTITIONS`, the root is a plain `Manifest` with all files.
+Every job must replace this list atomically, but years of history have too many files to write all of it each time. So
+the files of each database are divided by time into *pages*. The *root* is the file `manifest`. It contains the latest
+page of each database, and names a separate file for each earlier page, with its size and checksum.
+
+The file of a page never changes. A job writes the pages that it has changed under new names, and then replaces the
+root. So a crash leaves either the whole old catalog or the whole new one.
+
+Before `Feature.STORED_PARTITIONS`, the root is a plain `Manifest` with all files.
 """
 
 import base64
@@ -82,7 +87,7 @@ class Catalog:
 
     @classmethod
     def of(cls, manifest: Manifest, settings: StoreSettings) -> "Catalog":
-        """Find the partitions for a plain manifest."""
+        """Convert a plain manifest to a catalog, by dividing its files into partitions."""
         file_sets = {database.path: FileSet.of(database.files, settings) for database in manifest.databases}
         databases = tuple(replace(database, files=()) for database in manifest.databases)
         return cls(replace(manifest, databases=databases), file_sets)
@@ -97,7 +102,7 @@ class Catalog:
         return {*self.root.paths, *(file.name for file in self.page_files.values())}
 
     def plain(self) -> Manifest:
-        """The same state as one list. It takes time for each file, so no turn calls it."""
+        """Convert the catalog to a plain manifest. That takes time for each file, so it must not run in a turn."""
         databases = [replace(each, files=tuple(self.file_sets[each.path].between())) for each in self.root.databases]
         return replace(self.root, databases=tuple(databases))
 
@@ -146,7 +151,7 @@ def _write_page(disk: Disk, directory: str, name: str, page: CatalogPage) -> Pag
 
 
 def _root_text(catalog: Catalog) -> Iterator[str]:
-    """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
+    """Yield the JSON of the root in pieces, one for each database, so that no piece blocks other threads for long."""
     yield f'{{"format": {catalog.root.format}, "root": '
     yield from catalog.root.json_pieces()
     yield ', "pages": ['
@@ -158,7 +163,10 @@ def _root_text(catalog: Catalog) -> Iterator[str]:
 
 
 def _page_json(page: CatalogPage) -> dict[str, Any]:
-    """Files name their shares of buckets by a position, because most have the same."""
+    """Convert a page to JSON.
+
+    Files refer to their shares of buckets by a position, because most have the same shares.
+    """
     places: dict[BucketShares, int] = {}
 
     def facts_json(facts: FileFacts | None) -> list[Any] | None:
@@ -177,19 +185,28 @@ def _page_json(page: CatalogPage) -> dict[str, Any]:
 
 
 def load_root(disk: Disk, directory: str) -> Manifest | None:
-    """The manifest of a group's directory, or None. It may lack the files. Raise `Corruption` or `ReleaseTooOld`."""
+    """Load the root of a group's catalog, which may lack the files. Return None if the directory has no manifest.
+
+    Raise `Corruption` or `ReleaseTooOld`.
+    """
     found = _read_root(disk, directory)
     return None if found is None else found[0]
 
 
 def load_manifest(disk: Disk, directory: str) -> Manifest | None:
-    """The manifest of a group's directory with all files, or None. Raise `Corruption` or `ReleaseTooOld`."""
+    """Load the manifest of a group's directory with all files, or return None.
+
+    Raise `Corruption` or `ReleaseTooOld`.
+    """
     stored = load_stored(disk, directory, StoreSettings())
     return stored.plain() if isinstance(stored, Catalog) else stored
 
 
 def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog | Manifest | None:
-    """The list of a group's directory in the form in which it was saved. Raise `Corruption` or `ReleaseTooOld`."""
+    """Load the catalog or the plain manifest of a group's directory, whichever was saved, or return None.
+
+    Raise `Corruption` or `ReleaseTooOld`.
+    """
     stored, lost_pages = _load_intact(disk, directory, settings)
     if lost_pages:
         raise lost_pages[0].damage
@@ -197,7 +214,7 @@ def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog 
 
 
 def salvage_manifest(disk: Disk, directory: str) -> tuple[Manifest, list[LostPage]] | None:
-    """Like `load_manifest`, but it leaves out the files of damaged pages, and also returns these pages."""
+    """Load a manifest like `load_manifest`, but without the files of damaged pages. Also return these pages."""
     stored, lost_pages = _load_intact(disk, directory, StoreSettings())
     if stored is None:
         return None
@@ -238,7 +255,10 @@ def _load_page(disk: Disk, directory: str, database: str, file: PageFile) -> Cat
 
 
 def _lost_among(database: str, pages: Iterable[CatalogPage | Corruption]) -> Iterator[LostPage]:
-    """The last page of a database is in the root, so an intact page follows each damaged one."""
+    """Yield each damaged page with the time range between its intact neighbours.
+
+    The last page of a database is in the root, so an intact page follows each damaged one.
+    """
     first = LEAST_TIME
     damaged: list[Corruption] = []
     for page in pages:
@@ -251,7 +271,7 @@ def _lost_among(database: str, pages: Iterable[CatalogPage | Corruption]) -> Ite
 
 
 def read_page(disk: Disk, directory: str, file: PageFile, *, uncached: bool = False) -> bytes:
-    """Raise `Corruption` if the file of a page is missing or damaged."""
+    """Read the bytes of a page. Raise `Corruption` if its file is missing or damaged."""
     path = f"{directory}/{file.name}"
     data = read_stored(disk, path, uncached=uncached)
     if (len(data), zlib.crc32(data)) != (file.size, file.crc32):

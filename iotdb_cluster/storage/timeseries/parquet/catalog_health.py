@@ -1,4 +1,4 @@
-"""What this process knows of damage in the catalog of a store: its manifest and its schema file.
+"""Tracks the damage that this process has found in the catalog of a store: its manifest and its schema file.
 
 The store has both in memory, so its next flush writes them anew.
 """
@@ -14,7 +14,10 @@ log = structlog.get_logger()
 
 
 class CatalogHealth:
-    """Any thread may use it. Paths are relative to the node's directory."""
+    """The damaged files of a catalog, and those that have been written again.
+
+    Any thread may use it. Paths are relative to the node's directory.
+    """
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -39,7 +42,7 @@ class CatalogHealth:
             self.damage = tuple(damage for damage in self.damage if damage.path not in paths)
 
     def take_rewritten(self) -> list[str]:
-        """The files that were written again since the last call."""
+        """Return the paths of the files that were written again since the last call."""
         with self._lock:
             paths, self._rewritten = self._rewritten, []
         return paths

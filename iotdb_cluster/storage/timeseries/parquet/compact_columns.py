@@ -1,4 +1,7 @@
-"""Decoded numbers in as few bytes as their range allows. Only the rows that a reader chooses get their full width."""
+"""Keeps decoded numbers in as few bytes as their range allows.
+
+Only the rows that a reader chooses get their full width.
+"""
 
 from typing import Any, NamedTuple
 
@@ -28,7 +31,10 @@ class _Decimals(NamedTuple):
 
 
 class CompactColumn(Column):
-    """Times or decimals. Each use of `values` computes all rows, so choose the rows first."""
+    """A column of timestamps or decimals that is kept as small integers.
+
+    Each use of `values` computes all rows, so choose the rows first.
+    """
 
     __slots__ = ("_decimals", "_integers")
 

@@ -86,7 +86,10 @@ class ScaledColumn(NamedTuple):
 
 
 def scale(values: Values, digits: int | Integers) -> Integers:
-    """At least one value times 10 to the power of `digits`, rounded. NaN and results that are too large give 0."""
+    """Multiply values by 10 to the power of `digits`, and round them to integers.
+
+    There must be at least one value. NaN and results that are too large give 0.
+    """
     with np.errstate(over="ignore", invalid="ignore"):
         products = np.multiply(values, _POWERS[digits], dtype=np.float64)
         np.rint(products, out=products)
@@ -136,7 +139,7 @@ def split(column: Column, digits: int | None, formula: Formula = Formula.QUOTIEN
 
 
 def with_plain(unscaled: Column, plain: Column) -> Column:
-    """Add the values of the field `plain` to those that were unscaled, whose array is changed."""
+    """Combine the unscaled values with those of the field `plain`. The array of `unscaled` is changed in place."""
     if plain.valid is None or unscaled.valid is None:
         return plain if plain.valid is None else unscaled
     np.copyto(unscaled.values, plain.values, where=plain.valid)
@@ -214,7 +217,7 @@ def estimate_digits(values: Values, formulas: Sequence[Formula] = (Formula.QUOTI
 
 
 def distinct_if_few(values: Values) -> int | None:
-    """About how many different values there are, if each comes more than four times on average. Otherwise None.
+    """Estimate the number of different values. Return None unless each comes more than four times on average.
 
     A dictionary then needs less than half the space of the values, and is faster to read.
     """

@@ -25,7 +25,7 @@ _Run = tuple[DataType, ...]
 
 
 def whole_signature(parquet: Any, listed: Signature, fills: Sequence[str]) -> Signature:
-    """The measurement and type of each column. Raise `MalformedInput` unless that is certain for all values."""
+    """Find the measurement and type of each column. Raise `MalformedInput` unless they are certain for all values."""
     fields = list(parquet.schema_arrow)[len(FIXED_COLUMNS) :]
     types: Sequence[DataType | None]
     if pa.types.is_list(fields[0].type):
@@ -39,12 +39,12 @@ def whole_signature(parquet: Any, listed: Signature, fills: Sequence[str]) -> Si
 
 
 def _type_of_field(arrow: Any) -> DataType:
-    """The last field of a scaled column has its plain values."""
+    """Return the data type of an Arrow column. In a scaled column, it is the type of the last field, `plain`."""
     return _TYPE_OF_ARROW[arrow[arrow.num_fields - 1].type if pa.types.is_struct(arrow) else arrow]
 
 
 def _types_of_cells(parquet: Any, stored: Sequence[DataType], count: int) -> list[DataType | None]:
-    """A sparse file shows the type of a column only by its values. So that of an empty column is None."""
+    """Find the type of each column of a sparse file. Only its values show it, so an empty column gets None."""
     types: list[DataType | None] = [None] * count
     for row_group in range(parquet.num_row_groups):
         for at, data_type in enumerate(stored):
@@ -99,7 +99,10 @@ def _names(listed: Signature, types: Sequence[DataType | None], runs: Sequence[S
 
 
 def _with_types(names: Sequence[str], types: Sequence[DataType | None], all_types: Sequence[DataType]) -> Signature:
-    """Any type suits an empty column, as long as all columns differ, and each type of the file has one."""
+    """Pair each name with its type, and choose a type for each empty column.
+
+    Any type suits an empty column, as long as all columns differ, and each type of the file has a column.
+    """
     taken = set(zip(names, types, strict=True))
     unused = [data_type for data_type in all_types if data_type not in types]
     keys: list[ColumnKey] = []

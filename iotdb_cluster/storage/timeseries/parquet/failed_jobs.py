@@ -17,6 +17,8 @@ MEMORY = "memory"
 
 @dataclass(slots=True)
 class FailedJob:
+    """Why a job has failed, how often, and when it may be repeated."""
+
     reason: str
     attempts: int
     retry_at_ms: int | None = None
@@ -66,19 +68,23 @@ class FailedJobs:
         return max(jobs, key=lambda job: job.attempts, default=None)
 
     def note(self, inputs: Collection[str], reason: str, least_attempts: int = 1) -> None:
+        """Record that a job with these inputs has failed, which pauses them."""
         earlier = [self.by_input[path].attempts for path in inputs if path in self.by_input]
         job = FailedJob(reason, max(least_attempts, 1 + max(earlier, default=0)))
         self.by_input = self.by_input | dict.fromkeys(inputs, job)
         self._due_at_ms = 0
 
     def forget(self, inputs: Iterable[str]) -> None:
-        """These inputs are gone, because a job has succeeded, or their points were deleted."""
+        """Forget the failures of inputs that are gone, because a job has succeeded or their points were deleted."""
         if self.by_input:
             gone = set(inputs)
             self.by_input = {path: job for path, job in self.by_input.items() if path not in gone}
 
     def advance(self, now_ms: int) -> bool:
-        """Tell the time, which a store does not know. True if a pause has ended."""
+        """Start and end the pauses by the current time, and return True if one has ended.
+
+        A store has no clock of its own.
+        """
         if not self.by_input or now_ms < self._due_at_ms:
             return False
         has_ended = False

@@ -1,4 +1,7 @@
-"""What compaction and moves must know of a data file. The catalog stores it, so that they need no old file's index."""
+"""The *facts* of a data file: what compaction and moves must know about it.
+
+The catalog stores the facts, so that these decisions need not read the index of an old file.
+"""
 
 from dataclasses import dataclass
 from functools import lru_cache
@@ -21,7 +24,7 @@ _GREATEST_WEIGHT = 32
 
 
 class DeletedRows(NamedTuple):
-    """Estimates for the deletions that a file has not applied. Several deletions may count the same rows."""
+    """Estimates of the rows in a file that later deletions hide. Several deletions may count the same rows."""
 
     rows: float = 0
     expired: float = 0
@@ -52,7 +55,7 @@ class BucketShares:
 
 @lru_cache(256)
 def bucket_shares(buckets: bytes, weights: bytes) -> BucketShares:
-    """The same object for equal shares. Raise `ValueError` for impossible ones."""
+    """Return a `BucketShares`, and the same object for equal shares. Raise `ValueError` for impossible ones."""
     if not buckets or len(buckets) != len(weights) or max(buckets) >= BUCKETS or 0 in weights:
         raise ValueError("impossible shares of buckets")
     return BucketShares(buckets, weights)
@@ -60,7 +63,10 @@ def bucket_shares(buckets: bytes, weights: bytes) -> BucketShares:
 
 @dataclass(frozen=True, slots=True)
 class FileFacts:
-    """Facts decide which files are written or moved, never what a reader gets."""
+    """The size, kind, buckets and deleted rows of a data file.
+
+    Facts decide which files are written or moved, never the result of a query.
+    """
 
     cells: int
     """The work of writing the file again. Values that repeat take as much work as others, but hardly any bytes."""
@@ -74,12 +80,12 @@ class FileFacts:
 
 
 def text_cells(index: FileIndex) -> list[int]:
-    """Return for each row group the cells that its strings count beyond their own. Short strings count none."""
+    """Return for each row group how many additional cells its strings count as. Short strings add none."""
     return [_CELLS_PER_TEXT_KB * (index.text_bytes(at) // 1_024) for at in range(len(index.row_groups))]
 
 
 def facts_of(index: FileIndex, size: int) -> FileFacts:
-    """The facts of a file of so many bytes, which no deletion affects."""
+    """Compute the facts of a file of `size` bytes from its index, assuming that no deletion affects it."""
     rows = index.bucket_rows[:]
     buckets = np.flatnonzero(rows)
     weights = np.ceil(rows[buckets] * (_GREATEST_WEIGHT / rows.max())).clip(1, _GREATEST_WEIGHT)

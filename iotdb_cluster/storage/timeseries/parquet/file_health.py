@@ -8,7 +8,7 @@ from iotdb_cluster.storage.timeseries.parquet.failed_jobs import FailedJobs
 
 @dataclass(frozen=True, slots=True)
 class FileHealth:
-    """The files of one directory, by their paths in it. Any thread may use it."""
+    """The unchecked and the damaged files of one directory, by their paths in it. Any thread may use it."""
 
     unchecked: set[str] = field(default_factory=set)
     """Files from before the start whose checksums were not compared since."""

@@ -84,7 +84,7 @@ def fits_one_file(columns: Iterable[ColumnKey]) -> bool:
 
 
 def layout_of_blocks(parts: Sequence[DeviceRows], kind_cells: int) -> Layout:
-    """The files for the rows of a flush."""
+    """Decide which devices and columns each file of a flush gets."""
     keys = {key for part in parts for key in part.columns}
     points, rows = sum([part.points for part in parts]), sum(map(len, parts))
     if suits_one_file(keys, rows, points, kind_cells):
@@ -93,7 +93,7 @@ def layout_of_blocks(parts: Sequence[DeviceRows], kind_cells: int) -> Layout:
 
 
 def suits_one_file(columns: Collection[ColumnKey], rows: int, used_cells: int, kind_cells: int) -> bool:
-    """True if rows belong in one file, whatever their devices are. This saves finding the kind of each."""
+    """Tell whether rows belong in one file, whatever their devices are. That saves finding the kind of each device."""
     cells = rows * len(columns)
     return fits_one_file(columns) and (used_cells >= MOSTLY_EMPTY * cells or cells - used_cells < kind_cells)
 
@@ -116,7 +116,10 @@ def layout_of_shares(shares: Iterable[Share], kind_cells: int) -> Layout:
 
 
 def _kinds_of(shares: Iterable[Share]) -> list[_Family]:
-    """A family for each kind, in the order of their first devices. The devices of a share count as equally long."""
+    """Group devices by their kind, in the order of their first devices.
+
+    The devices of a share are assumed to have equally many rows.
+    """
     devices_with: dict[Kind, set[str]] = {}
     rows_with: dict[Kind, int] = {}
     for share in shares:
@@ -165,7 +168,9 @@ def _packed(kinds: Sequence[_Family]) -> list[_Family]:
 
 
 def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
-    """The same points in few parts, if many parts have few different sets of columns.
+    """Join the blocks of each kind, if there are many blocks with few different sets of columns.
+
+    The points stay the same.
 
     A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
     Sparse parts count as one kind. A device that gets one series after the other has too many kinds, and turns sparse.

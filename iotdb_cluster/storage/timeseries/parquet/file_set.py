@@ -38,7 +38,7 @@ _FIRST = attrgetter("first")
 
 
 class CatalogPage:
-    """Consecutive partitions, with sums that let most questions skip all of their files. It never changes."""
+    """Consecutive partitions, with totals that let most searches skip all their files. A page never changes."""
 
     def __init__(self, partitions: Iterable[Partition]) -> None:
         self.partitions = tuple(partitions)
@@ -101,7 +101,7 @@ class FileSet:
 
     @classmethod
     def of(cls, files: Iterable[DataFile], settings: StoreSettings) -> "FileSet":
-        """Find the partitions for a plain list of files."""
+        """Build a set from a plain list of files, by dividing them into partitions."""
         return cls(settings).replaced((), files, PartitionState.DEFERRED)
 
     # -- reading
@@ -227,7 +227,7 @@ class FileSet:
         return span
 
     def spans_for(self, span: Span, loads: Sequence[Load] = ()) -> list[Span]:
-        """The partitions into which a result of `span_at` is divided once it has these loads, too."""
+        """Return the partitions into which a result of `span_at` would be divided if it got these additional loads."""
         partition = self.partition_at(span[0])
         if partition is None:
             return divided(span, list(loads), self._loads_before(span[0]), self.settings)
@@ -260,7 +260,10 @@ class FileSet:
         return next((partition for partition in near if partition.first > time), None)
 
     def _loads_before(self, time: int) -> list[Load]:
-        """The latest loads before a time. More than fill one partition would change no border."""
+        """Return the loads of the latest files that end before a time.
+
+        It stops once they fill a partition, because more of them would change no border.
+        """
         loads: list[Load] = []
         cells = 0
         for partition in self._up_to(time):
@@ -279,7 +282,9 @@ class FileSet:
         added: Iterable[DataFile],
         state: PartitionState | None = PartitionState.CHANGED,
     ) -> "FileSet":
-        """The set with other files. Their partitions are halved where that is due, and get `state` unless it is None.
+        """Return a set in which some files are removed and others are added.
+
+        The affected partitions are halved where that is due, and get `state` unless it is None.
 
         A file may be both removed and added, with other facts.
         """
@@ -293,7 +298,10 @@ class FileSet:
         return files._replaced(list(removed), added, state)
 
     def _without_borders(self, first: int, last: int) -> "FileSet":
-        """The set with one partition for some times. A tile of a copy or a move may meet shorter partitions here."""
+        """Return a set in which one partition covers a whole time range.
+
+        A tile that arrives by a copy or a move may be longer than the partitions here.
+        """
         if last <= self.span_at(first)[1]:
             return self
         span = span_around(first, last, self.settings)
@@ -346,7 +354,10 @@ class FileSet:
         return self.with_partitions(changed, [replace(partition, state=state) for partition, state in changed.items()])
 
     def with_partitions(self, removed: Iterable[Partition], added: Iterable[Partition]) -> "FileSet":
-        """The set with other partitions. The added ones share no time with each other, or with those that stay."""
+        """Return a set in which some partitions are removed and others are added.
+
+        The added partitions must not overlap each other, or those that stay.
+        """
         gone = set(removed)
         changed: dict[int, list[Partition]] = {self._page_at(partition.first): [] for partition in gone}
         for partition in added:

@@ -9,7 +9,7 @@ from iotdb_cluster.storage.timeseries.parquet.format import Fill, Signature
 
 
 def points_of(rows: DeviceRows, signature: Signature, *, is_sparse_file: bool) -> Positions | None:
-    """The points of each measurement and device. None if each row has all measurements."""
+    """Count the points of each measurement and device. Return None if each row has all measurements."""
     if rows.points == len(rows) * len(signature):
         return None
     if is_sparse_file and isinstance(rows.columns, SparseColumns):
@@ -24,7 +24,10 @@ def points_of(rows: DeviceRows, signature: Signature, *, is_sparse_file: bool) -
 
 
 def _points_of_cells(rows: DeviceRows, columns: SparseColumns, signature: Signature) -> Positions:
-    """Like `points_of`, without array operations for each of thousands of measurements."""
+    """Count the points of sparse rows like `points_of`.
+
+    This needs no array operations for each of thousands of measurements.
+    """
     devices = len(rows.devices)
     points = np.zeros(len(signature) * devices, np.intp)
     for data_type, cells in columns.cells.items():

@@ -120,7 +120,7 @@ class Parts:
 
 
 class Fill:
-    """How many of a part's rows have a value of a column."""
+    """Says whether all, some or none of the rows of a part have a value in a column."""
 
     ALL, SOME, NONE = "a", "s", "n"
 
@@ -143,7 +143,7 @@ class HourIndex:
     segments: tuple[HourSegment, ...]
 
     def segments_of(self, parts: Times) -> Iterator[tuple[int, int, int]]:
-        """The position of each segment that may have some of these ascending parts, and where they begin and end."""
+        """Yield the number of each segment that may have some of these ascending parts, and their range in `parts`."""
         if not len(parts):
             return
         least, greatest = int(parts[0]), int(parts[-1])
@@ -200,7 +200,7 @@ class FileIndex:
 
     @property
     def memory_bytes(self) -> int:
-        """An estimate for the cache. Most files share their names with others."""
+        """The estimated memory of the index, for the cache. Most files share their names with others."""
         offsets = 0 if self.hours is None else sum([segment.offsets.nbytes for segment in self.hours.segments])
         texts = sum(map(len, self.digits)) + sum(map(len, self.fills)) + 40 * len(self.encoded_bytes)
         units = 0 if self.time_units is None else 40 * len(self.time_units.units)
@@ -229,7 +229,7 @@ class FileIndex:
         return [self.leaves[at] for at in positions] if self.form is FileForm.SCALED else positions
 
     def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
-        """The index of a scaled file with these digits."""
+        """Return this index as that of a scaled file with these digits."""
         return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
 
     def extent_of(self, row_group: int) -> tuple[int, int, int]:
@@ -509,7 +509,7 @@ _SHARED_MAX = 64
 
 
 def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
-    """The same tuple for equal names. Tuples that differ share the names that they have in common."""
+    """Return the names as a tuple that equal lists of names share. Different tuples share their common strings."""
     return _first_equal(tuple(map(sys.intern, names)))
 
 

@@ -1,4 +1,4 @@
-"""Count, first and last time, sum, minimum and maximum of each series in each hour of a part.
+"""Writes and reads hourly statistics: count, first and last time, sum, minimum and maximum of each series.
 
 They lie between the row groups, where other readers of Parquet skip them. A *segment* has the hours of consecutive
 parts: one block of packed arrays for the rows, then one for each measurement. The footer says where the blocks are.
@@ -55,7 +55,7 @@ class Hours(NamedTuple):
 
 
 class HoursWriter:
-    """Collects the hours of the parts in which they pay for their bytes, one segment at a time."""
+    """Collects hourly statistics, one segment at a time, for the parts with enough points to be worth the bytes."""
 
     def __init__(self, signature: Signature, length: int, least_points: int) -> None:
         self.length = length

@@ -49,7 +49,7 @@ _HEAD_MAX_BYTES = 256
 
 @dataclass(frozen=True, slots=True)
 class DataFile:
-    """A data file according to the manifest.
+    """The entry of a data file in the manifest.
 
     `version` orders the files of a database: at equal times, the greater one counts. `clean` is the number of the
     last deletion that was applied before the file was written. Files with equal content have the same `digest` of 16
@@ -94,7 +94,10 @@ class DataFile:
         return f"{self.database}/{self.name}"
 
     def with_clean(self, clean: int) -> "DataFile":
-        """The file under another numbering of deletions. Most files keep their number, and then no copy is made."""
+        """Return the entry with another `clean`, for when deletions are renumbered.
+
+        If it is the same, no copy is made.
+        """
         return self if self.clean == clean else replace(self, clean=clean)
 
 
@@ -133,7 +136,10 @@ class DatabaseContent:
 
     @property
     def series(self) -> tuple[Series, ...]:
-        """Sorted by device and name. Many series take seconds, so the runtime's thread uses `runs`."""
+        """All series, sorted by device and name.
+
+        Listing many takes seconds, so the runtime's thread uses `runs` instead.
+        """
         each = (pair for run in self.runs for pair in enumerate(product(run.devices, run.measurements), run.created))
         ordered = sorted(each, key=lambda pair: (pair[1][0], pair[1][1].name))
         return tuple([Series(schema_of(*series), created) for created, series in ordered])
@@ -198,7 +204,7 @@ class Manifest:
             return manifest_from_json(json.loads(body), version)
 
     def json_pieces(self) -> Iterator[str]:
-        """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
+        """Yield the JSON in pieces, one for each database, so that no piece blocks other threads for long."""
         fixed: dict[str, Any] = {
             "covered": [self.covered.term, self.covered.index],
             "context": base64.b64encode(self.context).decode("ascii"),
@@ -224,7 +230,7 @@ class Manifest:
 
 
 def framed(version: int, text: str) -> bytes:
-    """The bytes of a manifest with this JSON."""
+    """Return the bytes of a manifest: a line with the version and the checksum, followed by this JSON."""
     body = text.encode("ascii")
     head = {
         "format": MANIFEST_FORMAT,
@@ -268,7 +274,11 @@ def decoding_json(offset: int = 0) -> Iterator[None]:
 
 
 def _names_known_format(body: bytes) -> bool:
-    """No checksum covers the version of a manifest. But a later version would come with a later format."""
+    """Tell whether the JSON of a manifest names a format that this release reads.
+
+    No checksum covers the version of a manifest. But a later version would come with a later format, so a known format
+    shows that the version is damaged.
+    """
     try:
         return whole_number(json.loads(body)["format"]) <= NEWEST_FORMAT
     except (ValueError, KeyError, TypeError, RecursionError):
@@ -357,7 +367,7 @@ def _loss(digest: Any, spans: Any) -> FileLoss:
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
-    """The key `marks` holds both the changed ranges and the expired times of devices."""
+    """Decode the key `marks`, which holds both the changed ranges and the expired times of devices."""
     spans = [
         tuple(MarkedSpan(whole_number(a), whole_number(b), _text(path)) for a, b, path in each)
         for each in (taken, waiting)
@@ -370,7 +380,7 @@ def _path_times(pairs: Any) -> dict[str, int]:
 
 
 def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
-    """Version 1: for each device, `[name, type, encoding, compression, created]` of each series."""
+    """Encode series as version 1 lists them: `[name, type, encoding, compression, created]`, grouped by device."""
     devices: dict[str, list[list[Any]]] = {}
     for each in series:
         device, name = old_split(each.schema.path)

@@ -137,7 +137,7 @@ def merged(
 
 
 def _make_room(sources: Sequence[_Source], due: Key, held_bytes: int) -> None:
-    """Shrink the largest heads until all fit."""
+    """Drop rows from the sources that hold the most, until all fit into `held_bytes` or none can shrink."""
     while sum([source.held_bytes for source in sources]) > held_bytes:
         candidates = [source for source in sources if source.can_shrink(due)]
         if not candidates:

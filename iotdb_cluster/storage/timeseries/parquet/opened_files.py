@@ -38,7 +38,7 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
     """A file whose columns are read by position. Preparing them to be read by name would slow down each opening."""
 
     def __init__(self, source: Any, dictionaries: Sequence[int] = (), metadata: pq.FileMetaData | None = None) -> None:
-        """The columns at the positions `dictionaries` are read as dictionary arrays."""
+        """Open a Parquet file. The columns at the positions `dictionaries` are read as dictionary arrays."""
         super().__init__(source, metadata=metadata, read_dictionary=dictionaries, page_checksum_verification=True)
         self.memory_bytes = _memory_bytes(self.metadata)
         self._source = source
@@ -64,7 +64,10 @@ _Key = tuple[object, str]
 
 
 class IdleFiles:
-    """Open files that no thread is reading. Above the limit, the least recently used are closed, but not the last."""
+    """Open files that no thread is reading.
+
+    Above the limit, the least recently used are closed, but one always stays.
+    """
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit = limit_bytes
@@ -114,7 +117,10 @@ class OpenedFiles:
     """
 
     def __init__(self, disk: Disk, directory: str, idle: IdleFiles | int, health: FileHealth) -> None:
-        """`idle` keeps the files between two readers. A number is the limit in bytes of a new one."""
+        """Serve the files of a directory.
+
+        `idle` keeps them open between readers, or is the limit in bytes for doing so.
+        """
         self.disk = disk
         self.directory = directory
         self._health = health
@@ -127,7 +133,7 @@ class OpenedFiles:
     def borrow(
         self, path: str, verify_footer: Callable[[], None], text_leaves: Callable[[], Sequence[int]]
     ) -> Iterator[OpenedFile]:
-        """An open file for this thread alone. `verify_footer` is called before its footer is parsed.
+        """Lend an open file to this thread alone. `verify_footer` is called before its footer is parsed.
 
         The columns at the positions `text_leaves` keep their dictionaries when they are read.
         """
@@ -143,7 +149,7 @@ class OpenedFiles:
             self._keep(path, file)
 
     def keep_footer(self, path: str, metadata: pq.FileMetaData) -> None:
-        """Spare the next reader of a file the parsing of its verified footer. The caller must not use it any more."""
+        """Keep the parsed and verified footer of a file for its next reader. The caller must not use it any more."""
         if not self._idle.has((self._owner, path)):
             self._keep(path, _Footer(metadata, _memory_bytes(metadata)))
 
@@ -157,12 +163,12 @@ class OpenedFiles:
         return frozenset(self._health.damaged)
 
     def note_checked(self, path: str) -> None:
-        """All bytes of a file could be read and are right. From now on, it is mapped."""
+        """Record that all bytes of a file were read and are right. From now on, the file is mapped to memory."""
         self._health.unchecked.discard(path)
         self.forget(path)
 
     def note_damage(self, path: str, damage: Corruption) -> None:
-        """A file is damaged. From now on, it is not mapped."""
+        """Record that a file is damaged. From now on, it is not mapped to memory."""
         self._health.damaged[path] = damage
         self.forget(path)
 

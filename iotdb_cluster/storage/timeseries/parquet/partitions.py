@@ -70,7 +70,10 @@ class Load(NamedTuple):
 
 
 def load_of(file: DataFile) -> Load:
-    """Without facts, the least possible load. A partition that is too long is halved later, at no cost."""
+    """Return the load of a file.
+
+    Without facts, it is the least possible one, because a partition can be halved later.
+    """
     if file.facts is None:
         return Load(file.min_time, file.max_time, file.rows, is_tile=file.is_tile)
     return Load(file.min_time, file.max_time, file.facts.cells, file.facts.kind, file.is_tile)
@@ -140,7 +143,7 @@ class _Loads:
 
 
 def divided(span: Span, own: list[Load], earlier: list[Load], settings: StoreSettings) -> list[Span]:
-    """The partitions for the loads of a span, in order of time. Loads that cross a border count on neither side.
+    """Divide a span into partitions for its loads, in order of time. Loads that cross a border count on neither side.
 
     A span is also halved if the equally long one before it is too full. So new data finds its borders before it is
     merged. `earlier` are the loads before the span.
@@ -165,7 +168,10 @@ def _divided(span: Span, own: _Loads, earlier: _Loads, settings: StoreSettings) 
 
 
 def _is_stored_by_kind(own: _Loads, crossing_cells: int, settings: StoreSettings) -> bool:
-    """True if long files of several kinds fill a span, and one merge can take any kind. A border would only harm."""
+    """Tell whether a span is filled by long files of several kinds, each of which fits into one merge.
+
+    Halving such a span would only cause these files to be written again.
+    """
     limit = settings.partition_cells
     if crossing_cells <= limit or own.cells > KINDS_MAX * limit:
         return False

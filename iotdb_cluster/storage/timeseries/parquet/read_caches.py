@@ -20,7 +20,7 @@ class _Entries:
 
 
 class ReadCache:
-    """What was read from files, or computed of them. The least recently used values are dropped first.
+    """A cache of values that were read or computed from files. The least recently used values are dropped first.
 
     Any thread may use it. No lock is held while something is decoded or computed.
     """
@@ -72,7 +72,10 @@ class ReadCache:
 
 
 class NodeCaches:
-    """Each store takes a section of each cache. The kinds stay apart, so that a long scan displaces no index."""
+    """The read caches of a node. Each store takes a section of each cache.
+
+    The kinds of cache stay apart, so that a long scan displaces no index.
+    """
 
     def __init__(self, settings: StoreSettings) -> None:
         self.indexes = ReadCache(settings.index_cache_bytes)

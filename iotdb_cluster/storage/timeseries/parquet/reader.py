@@ -58,7 +58,7 @@ def verify_file(disk: Disk, path: str, file: DataFile) -> None:
 
 
 def verify_footer(disk: Disk, path: str, file: DataFile) -> None:
-    """Like `verify_file`, but compare only the size, and the blocks that hold the footer."""
+    """Compare the size of a file and the blocks that hold its footer with the catalog. Raise `Corruption`."""
     end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES) if disk.exists(path) else b""
     footer = int.from_bytes(end[:4], "little")
     for _ in verified_blocks(disk, path, file, max(0, file.size - _END_BYTES - footer) // CHECK_BLOCK_BYTES):
@@ -195,7 +195,7 @@ class FileAccess:
 
 
 class FileReader:
-    """One data file, for one thread at a time."""
+    """Reads one data file. Only one thread at a time may use it."""
 
     def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
         self.file = file
@@ -360,7 +360,10 @@ class FileReader:
         return position
 
     def _sliced(self, part: DevicePart, position: int, *, keep: bool) -> Column:
-        """A part of a column. If that has few rows, the next ones are decoded, too: a query often reads several."""
+        """Return the rows of a part from one column.
+
+        In a short row group, the next columns are decoded and cached, too, because a query often reads several.
+        """
         column: Column | None = self._access.cache.get((self._path, part.row_group, position))
         if column is None:
             rows, types, end = self.index.row_groups[part.row_group], self.index.types, position + 1
@@ -460,7 +463,7 @@ class FileReader:
             return table
 
     def _batches(self, row_group: int, leaves: list[int]) -> Iterator[Any]:
-        """Like `_read`, with a few rows at a time."""
+        """Read some columns of a row group like `_read`, but yield a few rows at a time."""
         count = min(_BATCHES_MAX, ceil(_BATCH_COLUMNS_MAX / len(leaves)))
         rows = 0
         with self._parquet() as parquet:
@@ -470,13 +473,16 @@ class FileReader:
             self._check_rows(row_group, rows)
 
     def _check_rows(self, row_group: int, rows: int) -> None:
-        """The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error."""
+        """Raise `MalformedInput` unless a decoded row group has as many rows as the index says.
+
+        The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error.
+        """
         if rows != self.index.row_groups[row_group]:
             raise MalformedInput(f"row group {row_group} of {self._path} has only {rows} rows")
 
     @contextmanager
     def _parquet(self) -> Iterator[Any]:
-        """The opened file. Raise `FileDamaged` if it cannot be read because of damage.
+        """Borrow the opened file. Raise `FileDamaged` if it cannot be read because of damage.
 
         Parquet's own checksums leave out the footer, and a flipped bit there can change results without an error.
         """

@@ -20,7 +20,10 @@ class SeriesRange(NamedTuple):
     last_measurement: str
 
     def meets(self, devices: Sequence[str], measurements: Sequence[str] | None) -> bool:
-        """True if it includes one of some sorted devices, and one of some sorted measurements. None stands for all."""
+        """Tell whether the range includes one of these devices and one of these measurements.
+
+        Both lists must be sorted. None stands for all measurements.
+        """
         if not _has_any(devices, self.first_device, self.last_device):
             return False
         return measurements is None or _has_any(measurements, self.first_measurement, self.last_measurement)
@@ -28,7 +31,10 @@ class SeriesRange(NamedTuple):
 
 @lru_cache(1_024)
 def series_range(*names: str) -> SeriesRange:
-    """The same object for equal ranges, which most files of a plant have. Raise `ValueError` for an impossible one."""
+    """Return a `SeriesRange`. Raise `ValueError` for an impossible one.
+
+    Most files of a plant have equal ranges, and these share one object.
+    """
     if len(names) != len(SeriesRange._fields) or set(map(type, names)) != {str}:
         raise ValueError(f"{names!r:.200} is not a range of series")
     series = SeriesRange(*names)

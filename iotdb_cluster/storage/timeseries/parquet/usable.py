@@ -1,4 +1,4 @@
-"""The test of "this data file is usable", in two depths (docs/internals/storage.md, "Usable files").
+"""Tests whether a data file is usable, in two depths (docs/internals/storage.md, "Usable files").
 
 `check_footer` reads the end of a file, and `check_whole` all of it. Both compare the bytes with their checksums first,
 and then decode them as a query would. So they tell two kinds of damage apart:
@@ -69,7 +69,10 @@ class Miswritten(Corruption):
 
 
 def costs_rows(damage: Corruption) -> bool:
-    """False if all rows of a damaged file can still be read. Nothing may give such a file up."""
+    """Tell whether some rows of a damaged file are unreadable.
+
+    A file whose rows can all be read must not be given up.
+    """
     return not (isinstance(damage, Miswritten) and damage.has_rows)
 
 
@@ -87,13 +90,16 @@ def check_whole(disk: Disk, directory: str, file: DataFile) -> None:
 
 
 def check_content(disk: Disk, directory: str, file: DataFile) -> None:
-    """The rest of `check_whole`, for a caller that has just compared all bytes with their checksums."""
+    """Decode and check all rows and statistics of a file.
+
+    The caller must just have compared its bytes with their checksums.
+    """
     for _ in content_steps(disk, directory, file):
         pass
 
 
 def content_steps(disk: Disk, directory: str, file: DataFile) -> Iterator[None]:
-    """Like `check_content`, but the caller can pause or stop between the steps."""
+    """Check a file like `check_content`, in steps between which the caller can pause or stop."""
     index = check_footer(disk, directory, file)
     cells = 0
     for rows in checked_rows(disk, directory, file, index):
@@ -104,7 +110,9 @@ def content_steps(disk: Disk, directory: str, file: DataFile) -> Iterator[None]:
 
 
 def checked_rows(disk: Disk, directory: str, file: DataFile, index: FileIndex) -> Iterator[DeviceRows]:
-    """Each point of a file with verified bytes, once. A wide row group comes in several pieces with some columns each.
+    """Yield all rows of a file whose bytes are verified, and compare them with its index.
+
+    A wide row group comes in several pieces, each with some of the columns.
 
     Raise `Corruption`. The file is usable only if the iteration ends without one.
     """
@@ -171,7 +179,10 @@ def _mismatch_in_index(file: DataFile, index: FileIndex) -> str | None:
 
 
 def _mismatch_in_rows(index: FileIndex, row_group: int, columns: slice, rows: DeviceRows) -> str | None:
-    """Queries skip parts by their times and fill patterns, and search their rows by time."""
+    """Describe how the rows of a row group contradict the index, or return None if they agree with it.
+
+    Queries skip parts by their times and fill patterns, and search their rows by time.
+    """
     low, high = index.extents[row_group, :2].tolist()
     has_first_times = np.array_equal(index.parts.min_time[low:high], rows.times[rows.ends - rows.counts])
     has_last_times = np.array_equal(index.parts.max_time[low:high], rows.times[rows.ends - 1])
@@ -190,7 +201,10 @@ def _mismatch_in_rows(index: FileIndex, row_group: int, columns: slice, rows: De
 
 
 def _read_statistics(reader: FileReader) -> None:
-    """Each table has a checksum of its own. All are read, because a lost separator shifts them to other columns."""
+    """Read all statistics of a file, which raises an error if they are damaged.
+
+    Each table has a checksum of its own. All are read, because a lost separator shifts them to other columns.
+    """
     index = reader.index
     described = np.flatnonzero(reader.has_statistics(index.parts.rows[:]))
     if len(described):

@@ -105,7 +105,7 @@ class _BinaryNeeded(Exception):
 
 
 class _MayBeSparse(Exception):
-    """The rows so far are sparse."""
+    """The rows that were written so far are mostly empty, so the file may need the sparse form."""
 
 
 class Checksums:
@@ -185,7 +185,11 @@ def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataF
 
 
 def _write_in_best_form(disk: Disk, plan: FilePlan, rows: SortedRows) -> DataFile | None:
-    """Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first are."""
+    """Write a file in the dense form, and begin again if it needs the sparse form or a binary column.
+
+    In the dense form, each piece becomes a row group. The points of all rows are counted only if the first rows are
+    sparse.
+    """
     binary: frozenset[str] = frozenset()
     is_written_sparse = False
     may_turn_sparse = supports(plan.format, Feature.SPARSE_FILES)
@@ -366,7 +370,10 @@ class _Writer:
         return arrays
 
     def _write_hours(self) -> None:
-        """Write a segment after the last row group. Parquet's writer asks the same stream for its position."""
+        """Write a segment of hourly statistics after the last row group.
+
+        Parquet's writer asks the same stream for its position, so its offsets stay right.
+        """
         segment, data = self._hours.take_segment(self._buffer.tell())
         self._buffer.write(data)
         self._segments.append(segment)
@@ -473,7 +480,7 @@ class _SparseWriter(_Writer):
 
 
 def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:
-    """A column of some rows, with a cell for each row. It is empty if the rows lack it."""
+    """Return a column with a cell for each row. All cells are empty if the rows lack this column."""
     column = rows.columns.get(key)
     if column is None:
         return Column(blank(len(rows), key[1]), np.zeros(len(rows), np.bool_))
