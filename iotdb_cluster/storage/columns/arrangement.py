@@ -1,4 +1,4 @@
-"""Arranges rows that differ as blocks, for clients and nodes alike (docs/internals/writes.md, "Blocks").
+"""Divides rows with different fields into blocks, in clients and in nodes (docs/internals/writes.md, "Blocks").
 
 A table is the cheapest form for each value, but it has a cost for each column and each empty cell. A sparse block has
 neither. So devices get a table where it is well filled, and all other rows share one sparse block.
@@ -46,7 +46,10 @@ class ShapedRows:
 
 
 def arranged(rows: ShapedRows, *, allows_sparse: bool, only: Sequence[int] | None = None) -> list[BlockLayout]:
-    """The layouts of the blocks for all rows, or for `only` those at some ascending positions."""
+    """Divide rows into blocks, and return the layout of each.
+
+    `only` has the ascending positions of the rows to take.
+    """
     order = sorted(range(len(rows.devices)) if only is None else only, key=rows.devices.__getitem__)
     if not order:
         return []
@@ -56,7 +59,10 @@ def arranged(rows: ShapedRows, *, allows_sparse: bool, only: Sequence[int] | Non
 
 
 class _Arranger:
-    """Its arrays have the rows sorted by device. *Members* are ascending positions in them."""
+    """Decides which rows share a block, and whether that block is a table or sparse.
+
+    Its arrays have the rows sorted by device. *Members* are ascending positions in these arrays.
+    """
 
     def __init__(self, rows: ShapedRows, order: Sequence[int], *, allows_sparse: bool) -> None:
         self._allows_sparse = allows_sparse
@@ -111,7 +117,7 @@ class _Arranger:
         return kinds
 
     def _together(self, members: Positions) -> Iterator[BlockLayout]:
-        """One block for some rows. If that would have to be sparse and must not, several tables."""
+        """Yield one block for some rows, or several tables if that block would have to be sparse and must not be."""
         shape_of, starts = self._shape_of[members], self._starts[members]
         if len(self._shapes) == 1 or (shape_of == shape_of[0]).all():
             shape = self._shapes[shape_of[0]]

@@ -76,7 +76,7 @@ def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
 
 
 def scaled_type(data_type: DataType) -> Any:
-    """The type of a FLOAT or DOUBLE column with scaled integers. No tool takes a struct for a number."""
+    """Return the struct type of a FLOAT or DOUBLE column with scaled integers. No tool takes a struct for a number."""
     return pa.struct(zip(SCALED_FIELDS, (pa.int64(), ARROW[data_type]), strict=True))
 
 
@@ -98,7 +98,7 @@ def field_from_arrow(chunked: Any, data_type: DataType) -> Column:
 
 
 def cells_to_arrow(cells: Cells, rows: int, data_type: DataType, *, binary: bool) -> Any:
-    """A list for each of so many rows, with the column number and the value of its cells. Raise `NotUtf8`."""
+    """Convert cells to a list for each row, with the column number and the value of each cell. Raise `NotUtf8`."""
     starts = column_to_arrow(Column(cells.rows.searchsorted(np.arange(rows + 1)).astype(_OFFSET)), DataType.INT32)
     numbers = column_to_arrow(Column(cells.columns), DataType.INT32)
     values = column_to_arrow(Column(cells.values), data_type, binary=binary)
@@ -106,7 +106,7 @@ def cells_to_arrow(cells: Cells, rows: int, data_type: DataType, *, binary: bool
 
 
 def cells_from_arrow(chunked: Any, names: Sequence[str], data_type: DataType) -> Cells:
-    """The counterpart of `cells_to_arrow`. The column numbers are positions in `names`."""
+    """Convert the lists of a sparse file back to cells. The column numbers are positions in `names`."""
     lists = _whole(chunked)
     rows = np.repeat(np.arange(len(lists)), np.diff(_column(lists.offsets, DataType.INT32).values))
     numbers, values = map(lists.values.field, CELL_FIELDS)
@@ -143,7 +143,7 @@ def _text_array(values: Sequence[bytes] | Values, validity: Any, *, binary: bool
 
 
 def _dictionary_of(texts: Any) -> TextDictionary:
-    """A copy of the strings of an array. Arrow's buffers may be twice as large as their content."""
+    """Copy the strings of an array. Arrow's own buffers may be twice as large as their content."""
     _, offsets, data = texts.buffers()
     if not len(texts):
         return TextDictionary(np.zeros(1, _OFFSET), b"")

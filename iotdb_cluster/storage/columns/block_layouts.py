@@ -1,4 +1,7 @@
-"""Where each value of a request belongs in a block. A layout serves again if a request repeats devices and fields."""
+"""Layouts, which say where each value of a request belongs in a block.
+
+A layout is used again if a later request repeats the same devices and fields.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -66,7 +69,7 @@ class BlockLayout:
         raise NotImplementedError
 
     def filled(self, times: Times, values: ValueSource, rules: WriteRules) -> Block:
-        """The block for the times and values of the whole request."""
+        """Build the block from the times and values of the whole request."""
         return Block(self.devices, self.row_ends, times[self.rows].tobytes(), self._columns(values), rules)
 
     def _columns(self, values: ValueSource) -> Sequence[BlockColumn] | CellList:
@@ -75,7 +78,10 @@ class BlockLayout:
 
 @dataclass(frozen=True, slots=True)
 class TableLayout(BlockLayout):
-    """`positions` has the shape (columns, rows). An empty cell repeats another position of its column."""
+    """The layout of a block with a cell for each row and column.
+
+    `positions` has the shape (columns, rows). An empty cell repeats another position of its column.
+    """
 
     heads: tuple[ColumnHead, ...]
     valid: Mask | None = None
@@ -90,7 +96,7 @@ class TableLayout(BlockLayout):
         fields: Sequence[ColumnHead],
         cells: tuple[Positions, Positions, Positions],
     ) -> "TableLayout":
-        """`cells` have the row, the field and the position of each value.
+        """Build the layout from `cells`, which have the row, the field and the position of each value.
 
         The columns are sorted, so that their heads repeat from request to request. Fields that differ only in their
         properties share the column of the first one.
@@ -154,7 +160,10 @@ class TableLayout(BlockLayout):
 
 @dataclass(frozen=True, slots=True)
 class SparseLayout(BlockLayout):
-    """`positions` has an item for each value. The other fields are those of `CellList`."""
+    """The layout of a sparse block.
+
+    `positions` has an item for each value, and the other fields are as in `CellList`.
+    """
 
     names: tuple[str, ...]
     special_kinds: tuple[CellKind, ...]
@@ -171,7 +180,10 @@ class SparseLayout(BlockLayout):
         fields: Sequence[ColumnHead],
         cells: tuple[Positions, Positions, Positions],
     ) -> "SparseLayout":
-        """`cells` have the row, the field and the position of each value, sorted by row. All fields have a type."""
+        """Build the layout from `cells`, which have the row, the field and the position of each value.
+
+        The cells must be sorted by row, and all fields must have a type.
+        """
         row_of, field_of, positions = cells
         given_names, given_kinds = list(map(_NAME_OF, fields)), cast(list[CellKind], list(map(_KIND_OF, fields)))
         names = tuple(sorted(set(given_names)))

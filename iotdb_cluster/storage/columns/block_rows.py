@@ -44,7 +44,7 @@ def devices_of_rows(block: Block, rows: Positions) -> tuple[tuple[str, ...], End
 
 
 def filled_cells(block: Block) -> tuple[Sequence[str], Positions, Positions]:
-    """The measurements of a block. Then for each value, sorted by row: its row, and the position of its measurement."""
+    """Return the measurements of a block, and the row and the measurement's position of each value, sorted by row."""
     if isinstance(block.columns, CellList):
         cells = CellArrays.of(block.columns)
         return cells.names, cells.rows, cells.name_of.astype(np.intp)
@@ -57,7 +57,7 @@ def filled_cells(block: Block) -> tuple[Sequence[str], Positions, Positions]:
 
 
 def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Selection]:
-    """A block for each share. A share has the ascending positions of some devices."""
+    """Divide a block into one block for each share. A share has the ascending positions of some devices."""
     source, ends = _source_of((block,)), np.frombuffer(block.row_ends, ENDS)
     for places in shares:
         rows, own_ends = _rows_of_devices(ends, places)
@@ -65,7 +65,10 @@ def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Sel
 
 
 def kind_of(block: Block) -> object:
-    """Blocks can be merged if this value is equal: they have the same rules, and the same columns or are sparse."""
+    """Return a key that is equal for blocks that can be merged.
+
+    Such blocks have the same rules, and either have the same columns or are both sparse.
+    """
     if isinstance(block.columns, CellList):
         return block.rules, CellList, block.columns.special_kinds
     return block.rules, block.heads
@@ -107,7 +110,7 @@ def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _CellSource | _RowSo
 
 
 class _NumberSource:
-    """Like `_RowSource`, for blocks of `NumberColumns`."""
+    """Builds new blocks from the rows of blocks of `NumberColumns`, like `_RowSource`."""
 
     def __init__(self, blocks: Sequence[Block], columns: Sequence[NumberColumns]) -> None:
         self._rules, self._heads = blocks[0].rules, columns[0].heads
@@ -121,7 +124,7 @@ class _NumberSource:
 
 
 class _CellSource:
-    """Like `_RowSource`, for sparse blocks."""
+    """Builds new blocks from the rows of sparse blocks, like `_RowSource`."""
 
     def __init__(self, blocks: Sequence[Block]) -> None:
         self._rules = blocks[0].rules
@@ -136,7 +139,7 @@ class _CellSource:
 
 
 class _RowSource:
-    """The rows of some blocks of one kind, one block after the other.
+    """Builds new blocks from chosen rows of some blocks of one kind. Positions count through all these blocks.
 
     Times and numbers of the same width share an array. numpy hands the interpreter lock to another thread in each
     operation, so one operation for all columns costs much less than one for each.

@@ -40,14 +40,17 @@ KEY_OF_HEAD = itemgetter(0, 1)
 
 
 class NumberArrays(Mapping[ColumnKey, Column]):
-    """The arrays of `NumberColumns`. The first reader makes them, so applying an entry needs no work for a column."""
+    """Presents `NumberColumns` as an array for each column.
+
+    The first reader creates the arrays, so applying a log entry needs no work per column.
+    """
 
     def __init__(self, source: NumberColumns) -> None:
         self.source = source
 
     @property
     def size_bytes(self) -> int:
-        """This counts the arrays from the start, because memory is not counted again after a read."""
+        """The memory, including arrays that may not exist yet, because memory is not counted again after a read."""
         return COLUMN_BYTES * len(self.source.heads) + len(self.source.values)
 
     @cached_property
@@ -345,14 +348,14 @@ class MergedOrder:
         return sources if sources and heads.count(heads[0]) == len(self._parts) else None
 
     def all_rows(self) -> DeviceRows:
-        """Like `rows` for all of them."""
+        """Return all rows, sorted by device and time."""
         if self._numbers is None:
             return self.rows(0, len(self))
         table = np.concatenate(list(map(table_of, self._numbers)), axis=1)
         return DeviceRows(self.devices, self.ends, self.times, self._number_columns(table, self._order, self._last))
 
     def sparse_rows(self) -> DeviceRows:
-        """Like `all_rows`, but sparse however many cells are filled."""
+        """Return all rows like `all_rows`, but in sparse form, however many cells are filled."""
         columns = _sparse_columns(
             [(part.columns, 0, len(part)) for part in self._parts], self._order, self._last, len(self)
         )
@@ -361,7 +364,7 @@ class MergedOrder:
     def _number_columns(
         self, table: NDArray[np.int64], taken: Positions | None, run_ends: Positions | None
     ) -> dict[ColumnKey, Column]:
-        """As `_column`, for all columns of `_numbers`."""
+        """Select values as `_column` does, for all columns of `_numbers` at once."""
         if taken is not None:
             # These columns have no gaps, so the last row of a time replaces the others as a whole.
             table = table.take(taken if run_ends is None else taken[run_ends], axis=1)
@@ -438,7 +441,7 @@ _ColumnSlice = tuple[Mapping[ColumnKey, Column], int, int]
 
 
 def _table_of_row_ranges(sources: Sequence[NumberColumns], row_ranges: Sequence[_RowRange]) -> NDArray[np.int64]:
-    """Like `table_of`, for some rows of columns with the same heads."""
+    """Join some rows of columns with the same heads into one table of the shape (columns, rows)."""
     width = len(sources[0].heads)
     own = [
         (memoryview(sources[at].values), len(sources[at].values) // width, 8 * low, 8 * high)
@@ -460,7 +463,7 @@ def _edges_of_runs(rows: Positions, parts: NDArray[np.int32]) -> Positions:
 def _sparse_columns(
     pieces: Sequence[_ColumnSlice], taken: Positions | None, run_ends: Positions | None, count: int
 ) -> SparseColumns:
-    """As `_column`, for all columns at once. They have `count` rows."""
+    """Select values as `_column` does, for all columns at once, and return them as `count` sparse rows."""
     if len(pieces) == 1 and taken is None and isinstance(pieces[0][0], SparseColumns):
         return pieces[0][0]
     ends = np.cumsum([rows for _, _, rows in pieces])
@@ -516,7 +519,7 @@ def joined_column(pieces: Sequence[_ColumnSlice], key: ColumnKey) -> tuple[Value
 
 
 def _concatenated(arrays: Sequence[Values], dtype: np.dtype[np.generic]) -> Values:
-    """One native array. The byte order changes while the values are copied."""
+    """Join arrays into one native array. The byte order changes while the values are copied."""
     if len(arrays) == 1:
         return arrays[0].astype(dtype, copy=False)
     if not arrays:

@@ -39,7 +39,10 @@ class TypedPlaces(NamedTuple):
 
 
 class CellLayout:
-    """The arguments are the fields of `CellList`. If they come from outside, check `fault` before anything else."""
+    """The rows, measurements and types of a sparse block, without its values.
+
+    The arguments are the fields of `CellList`. If they come from outside, check `fault` before anything else.
+    """
 
     def __init__(
         self,
@@ -110,7 +113,7 @@ class CellLayout:
 
     @cached_property
     def _interned_names(self) -> tuple[str, ...]:
-        """The names may outweigh the values, so the blocks of all layouts share them."""
+        """The names as interned strings, which all blocks share, because names may take more memory than values."""
         return tuple(map(intern, self.names))
 
 
@@ -120,7 +123,7 @@ _LAYOUTS: BoundedCache[object, CellLayout] = BoundedCache(_CACHE_BYTES)
 def cell_layout(
     names: tuple[str, ...], special_kinds: tuple[CellKind, ...], ends: Packed, name_of: Packed, kind_of: Packed
 ) -> CellLayout:
-    """Find the layout with these fields of a `CellList`, or make it. For any thread."""
+    """Find the layout with these fields of a `CellList`, or create it. Any thread may call this."""
     if len(kind_of) > SHARED_MAX_VALUES:
         return CellLayout(names, special_kinds, ends, name_of, kind_of)
     # The bytes are copied, because a view would keep its whole request in memory.

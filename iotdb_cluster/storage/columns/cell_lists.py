@@ -18,14 +18,14 @@ Bits = NDArray[np.int64]
 
 
 def bits_of(values: Values, data_type: DataType) -> Bits:
-    """Native numbers or booleans as `CellList.values` has them."""
+    """Convert native numbers or booleans to the 64 bits that `CellList.values` has for each."""
     if data_type is DataType.DOUBLE:
         return values.view(np.int64)
     return (values.view(np.uint32) if data_type is DataType.FLOAT else values).astype(np.int64, copy=False)
 
 
 def values_of_bits(bits: Bits, data_type: DataType) -> Values:
-    """The counterpart of `bits_of`."""
+    """Convert the 64 bits of each value in `CellList.values` back to native numbers or booleans."""
     match data_type:
         case DataType.DOUBLE:
             return bits.view(np.float64)
@@ -41,7 +41,7 @@ def values_of_bits(bits: Bits, data_type: DataType) -> Values:
 
 @dataclass(frozen=True)
 class CellArrays:
-    """A `CellList` whose arrays have types. Its docstring describes the fields."""
+    """A `CellList` with numpy arrays instead of bytes. The docstring of `CellList` describes the fields."""
 
     names: Sequence[str]
     special_kinds: tuple[CellKind, ...]
@@ -54,7 +54,7 @@ class CellArrays:
 
     @classmethod
     def of(cls, cells: CellList) -> "CellArrays":
-        """The arrays share the memory of `cells`."""
+        """View the bytes of a `CellList` as arrays, without copying them."""
         ends, name_of = np.frombuffer(cells.ends, np.int32), np.frombuffer(cells.name_of, np.int32)
         kind_of, bits = np.frombuffer(cells.kind_of, np.uint8), np.frombuffer(cells.values, np.int64)
         return cls(cells.names, cells.special_kinds, ends, name_of, kind_of, bits, cells.texts)
@@ -112,7 +112,7 @@ class CellArrays:
         return np.array([data_type for data_type, _ in self.kinds], np.uint8)[self.kind_of]
 
     def kinds_among(self, special_kinds: tuple[CellKind, ...]) -> NDArray[np.uint8]:
-        """`kind_of` for a list with other `special_kinds`, which include its own."""
+        """Return `kind_of` renumbered for a list with other `special_kinds`, which must include those of this list."""
         if special_kinds[: len(self.special_kinds)] == self.special_kinds:
             return self.kind_of
         return np.array(list(map((PLAIN_KINDS + special_kinds).index, self.kinds)), np.uint8)[self.kind_of]

@@ -29,7 +29,10 @@ _MULTIPLIERS = (np.uint64(0xBF58476D1CE4E5B9), np.uint64(0x94D049BB133111EB))
 
 
 def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
-    """A digest for each device, or for each series that has points. Each row must have a value, in ascending times."""
+    """Yield a digest for each device, or for each series that has points.
+
+    Each row must have a value, and the times of each device must ascend.
+    """
     if not len(rows):
         return
     starts = rows.ends - rows.counts
@@ -107,7 +110,9 @@ def _sparse_hashes(of_rows: Hashes, columns: SparseColumns) -> Iterator[Hashes]:
 
 
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
-    """Equal for equal values. NaN equals itself, and -0.0 differs from 0.0. A text is represented by a hash.
+    """Return 64 bits for each value, which are the same for equal values. A text is represented by its hash.
+
+    NaN equals itself, and -0.0 differs from 0.0.
 
     Texts may be hashes already, as after `with_hashed_texts`.
     """
@@ -129,7 +134,7 @@ def _digests(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.int
 
 
 def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:
-    """0 for a row without a value."""
+    """Return the hash of the point in each row of a column, and 0 for a row without a value."""
     hashes = point_hashes(mixed_times, _salt(key), column.values, key[1])
     if column.valid is not None:
         hashes *= column.valid
@@ -137,7 +142,7 @@ def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:
 
 
 def _mixed(numbers: Hashes) -> Hashes:
-    """Changes the array in place."""
+    """Scramble the bits of each number in place, and return the array."""
     numbers ^= numbers >> np.uint64(30)
     numbers *= _MULTIPLIERS[0]
     numbers ^= numbers >> np.uint64(27)

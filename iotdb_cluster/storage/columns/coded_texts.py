@@ -12,7 +12,7 @@ from iotdb_cluster.storage.columns.values import Times, Values, object_array
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TextDictionary:
-    """Strings one after the other. That of a code lies from `offsets[code]` up to `offsets[code + 1]`."""
+    """Strings in one buffer. The string with a given code lies from `offsets[code]` up to `offsets[code + 1]`."""
 
     offsets: NDArray[np.int32]
     data: bytes
@@ -26,7 +26,7 @@ class TextDictionary:
         return object_array([data[start:end] for start, end in pairwise(self.offsets.tolist())])
 
     def decode(self, codes: Values) -> Values:
-        """The strings of some codes. This makes no more objects than there are codes, or entries."""
+        """Return the strings of some codes. It creates one object per code or per entry, whichever are fewer."""
         if len(codes) >= len(self):
             return self.entries().take(codes)
         data = self.data

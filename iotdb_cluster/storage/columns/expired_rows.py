@@ -1,4 +1,4 @@
-"""Judges the rows that a cluster has refused to a merge or a pipe."""
+"""Checks the rows of a merge or a pipe that the target cluster has refused. Only expired rows may be left out."""
 
 from collections.abc import Mapping
 
@@ -9,7 +9,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows
 
 
 def count_expired_points(rows: DeviceRows, refused: Mapping[int, RequestError]) -> int:
-    """The points in the rows that were refused as expired. `refused` has the errors by row.
+    """Count the points in the rows that were refused as expired. `refused` has the errors by row.
 
     Raises any other refusal, because a copy may leave out only what its target would delete anyway.
     """

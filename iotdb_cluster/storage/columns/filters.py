@@ -80,7 +80,7 @@ def fulfilled(condition: Filter, points: Points, data_type: DataType) -> Mask:
 def may_match(
     condition: Filter, least: Values, greatest: Values, data_type: DataType, *, negated: bool = False
 ) -> Mask:
-    """False for each range of values in which no point matches a checked filter."""
+    """Tell for each range from `least` to `greatest` whether a value in it may match a checked filter."""
     match condition:
         case Not(inner):
             return may_match(inner, least, greatest, data_type, negated=not negated)
@@ -93,7 +93,7 @@ def may_match(
 
 
 def may_compare(op: CompareOp, least: Values, greatest: Values, data_type: DataType, constant: Any) -> Mask:
-    """False for each range of values in which `compare` is true for no value."""
+    """Tell for each range from `least` to `greatest` whether `compare` may be true for a value in it."""
     if op is CompareOp.EQ:
         is_above = compare(CompareOp.GT, least, data_type, constant)
         return ~is_above & compare(CompareOp.GTEQ, greatest, data_type, constant)

@@ -80,7 +80,7 @@ class Column:
         return Column(self.values[keep], None if self.valid is None else self.valid[keep])
 
     def with_valid(self, valid: Mask | None) -> "Column":
-        """The same cells, of which those of another mask count."""
+        """Return a column with the same cells, in which `valid` says which of them have a value."""
         return Column(self.values, valid)
 
     def without(self, hidden: Mask | None) -> "Column":
@@ -90,7 +90,7 @@ class Column:
         return self.with_valid(~hidden if self.valid is None else self.valid & ~hidden)
 
     def expanded(self) -> "Column":
-        """A column with plain arrays. Subclasses compute theirs again for each use."""
+        """Return the column with plain arrays. Subclasses compute their arrays again for each use."""
         return self if type(self) is Column else Column(self.values, self.valid)
 
 
@@ -130,6 +130,6 @@ def merged_points(sources: Sequence[Points]) -> Points:
 
 
 def ranges(begins: NDArray[np.int64], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """`counts` successive numbers from each of `begins` on."""
+    """Concatenate ranges of successive numbers. For example, the begins 5, 20 and the counts 2, 1 give 5, 6, 20."""
     offsets: NDArray[np.int64] = (begins - counts.cumsum() + counts).repeat(counts)
     return offsets + np.arange(len(offsets))

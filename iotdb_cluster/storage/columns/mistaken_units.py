@@ -18,7 +18,7 @@ _ELAPSED_MAX_NS = 3_653 * 86_400 * 10**9
 
 
 def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) -> dict[int, str]:
-    """The positions of the times that would be recent in a coarser unit than `unit_ns`, each with that unit.
+    """Find the times that would be recent in a coarser unit than `unit_ns`, and return that unit by their positions.
 
     It is empty if the cluster keeps all digits, because such times can still be corrected.
     """
@@ -47,5 +47,5 @@ def is_early(times: Times, unit_ns: int) -> NDArray[np.bool_]:
 
 
 def _last_mistaken(unit_ns: int, now_ns: int) -> int:
-    """No greater number is recent in a coarser unit."""
+    """Return the greatest number that can be a recent time in a coarser unit than `unit_ns`."""
     return (now_ns + _AHEAD_NS) // (unit_ns * 1_000)

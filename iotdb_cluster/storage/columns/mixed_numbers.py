@@ -20,7 +20,7 @@ class IntegerRounded(ValueError):
 
 
 def in_common_type(column: Column, own: DataType, common: DataType, name: str) -> Column:
-    """The values of the series called `name` in the type of their column. Raises `IntegerRounded`."""
+    """Convert the values of the series `name` to the type of the column that it shares. Raise `IntegerRounded`."""
     if own is common:
         return column
     if own is DataType.FLOAT:
@@ -31,13 +31,16 @@ def in_common_type(column: Column, own: DataType, common: DataType, name: str) -
 
 
 def is_same_as_float(number: float) -> bool:
-    """True if a FLOAT compares alike with this number before and after `in_common_type`."""
+    """Tell whether comparing a FLOAT with this number gives the same result before and after `in_common_type`."""
     with np.errstate(over="ignore"):
         rounded = np.array([number], np.float32)
     return float(rounded[0]) == number == float(_shortest_decimals(rounded)[0])
 
 
 def _shortest_decimals(floats: Values) -> Values:
-    """A FLOAT becomes the DOUBLE that is written alike. With its bits, -999.9 would no longer equal -999.9."""
+    """Convert each FLOAT to the DOUBLE with the same shortest decimal text.
+
+    A plain conversion would turn -999.9 into -999.9000244140625, which no longer equals -999.9.
+    """
     doubles: Values = pa.array(floats).cast(pa.string()).cast(pa.float64()).to_numpy().copy()
     return doubles

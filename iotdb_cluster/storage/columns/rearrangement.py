@@ -1,4 +1,4 @@
-"""Arranges the rows of finished blocks anew: to drop their empty cells, or for those who know no sparse blocks."""
+"""Arranges the rows of finished blocks anew: to drop their empty cells, or for nodes that cannot read sparse blocks."""
 
 from collections.abc import Sequence
 from itertools import chain
@@ -22,7 +22,7 @@ def as_tables(block: Block) -> list[Selection]:
 
 
 def blocks_without_empty_cells(rows: DeviceRows) -> list[Selection]:
-    """Like `block_of`, but rows whose cells are mostly empty are arranged anew. Each row must have a value."""
+    """Convert rows to one block, or arrange them anew if most of their cells are empty. Each row must have a value."""
     block = block_of(rows)
     if len(rows) * len(rows.columns) <= CELLS_PER_VALUE * rows.points:
         return [(block, np.arange(len(rows)))]

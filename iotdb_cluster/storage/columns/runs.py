@@ -58,7 +58,10 @@ def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
 
 
 class Runs:
-    """Where runs begin and end. All columns that are reduced must have the same length."""
+    """Computes aggregates for runs of rows, given where each run begins and ends.
+
+    All columns must have the same length.
+    """
 
     __slots__ = ("_begins", "_bounds", "_copied", "_ends")
 
@@ -71,7 +74,10 @@ class Runs:
         """The positions of the values that are copied first, or None. `_bounds` then count in the copy."""
 
     def statistics(self, times: Times, column: Column, names: Sequence[str]) -> RunStatistics:
-        """The points of a column in each run, with the named partial aggregates. No run may be empty."""
+        """Compute the count, the times and the named partial aggregates of a column in each run.
+
+        No run may be empty.
+        """
         if isinstance(column, CodedTexts) and _CHOSEN_BY_ROW.issuperset(names):
             coded = self.statistics(times, Column(column.codes, column.valid), names)
             return coded._replace(partials={name: column.dictionary.decode(coded.partials[name]) for name in names})
@@ -94,7 +100,10 @@ class Runs:
         return {name: self.reduced(name, values) for name in names}
 
     def reduced(self, name: str, values: Values) -> Values:
-        """One partial aggregate for each run. NaN is the `greatest`, but the `least` only if there is no number."""
+        """Compute one partial aggregate for each run.
+
+        NaN is the `greatest`, but the `least` only if there is no number.
+        """
         match name:
             case "sum":
                 with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
@@ -129,7 +138,11 @@ class Runs:
         return np.asarray(operation.reduceat(values, self._bounds, dtype=computed_as)[::2], dtype)
 
     def _find_bounds(self, length: int) -> Positions:
-        """numpy reduces the gaps, too. They are most of a row group if a query asks for one hour of a day."""
+        """Return the bounds for `reduceat`, and decide whether the values of the runs are copied first.
+
+        numpy also reduces the gaps between the runs, which are most of a row group if a query asks for one hour of a
+        day.
+        """
         begins, ends = self._begins, self._ends
         if length > SKIPPED_POINTS:
             counts = ends - begins

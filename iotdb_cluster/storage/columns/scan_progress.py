@@ -23,7 +23,7 @@ class _Remainder:
 
 
 class ScanProgress:
-    """Divides a scan of any number of devices into requests. Call `request` and `advance` in turns."""
+    """Divides a scan of any number of devices into requests. Call `request` and `advance` alternately."""
 
     def __init__(self, scan: DeviceScan) -> None:
         self._scan = scan
@@ -51,7 +51,10 @@ class ScanProgress:
         return replace(scan, devices=devices, first=max(scan.first, remainder.first), aggregation=aggregation)
 
     def advance(self, places: Positions, page: DevicePage, *, is_full: bool) -> Positions:
-        """Note the response. `places` are the positions of its devices in the request. Return those in the scan."""
+        """Record a response, whose devices had the positions `places` in the request.
+
+        Return their positions in the scan.
+        """
         remainder = self._remainders[-1]
         read: Positions = remainder.positions[places]
         # A page covers one region, so it may skip devices. These keep waiting.
@@ -72,7 +75,7 @@ class ScanProgress:
         return read
 
     def _narrow(self, limit: RowLimit, times: Times) -> None:
-        """Once the limit is reached, the other devices matter only where they could displace a row."""
+        """Narrow the time range of the scan once its limit is reached, to the times that could still displace a row."""
         known = np.sort(np.concatenate((self._best_times, times)))
         self._best_times = known[-limit.count :] if limit.is_newest else known[: limit.count]
         if len(known) < limit.count:

@@ -81,7 +81,10 @@ class Shapes(Generic[F_co]):
         return rows[is_written], numbers[is_written], positions[is_written]
 
     def repeated(self, names: Iterable[str]) -> Positions:
-        """The positions in `numbers` after which their shape has the same name again. `names` are those of `fields`."""
+        """Find the positions in `numbers` whose name comes again later in the same shape.
+
+        `names` are those of `fields`.
+        """
         if self.lengths.max(initial=0) < 2:
             return self.numbers[:0]
         places: dict[str, int] = {}
@@ -98,7 +101,10 @@ class Shapes(Generic[F_co]):
         return written[order[~last_of_equal(keys[order])]]
 
     def with_last_of_each(self, names: Iterable[str]) -> "Shapes[F_co]":
-        """Skip each value after which its shape has the same name again. `names` are those of `fields`."""
+        """Return shapes that skip each value whose name comes again later in its shape.
+
+        `names` are those of `fields`.
+        """
         repeated = self.repeated(names)
         if not len(repeated):
             return self

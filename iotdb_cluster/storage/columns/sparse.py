@@ -25,7 +25,7 @@ _CELL_BYTES = 32
 
 
 def is_sparse(points: int, rows: int, columns: int) -> bool:
-    """True if a cell for each row and column would cost too much."""
+    """Tell whether so few cells have a value that a cell for each row and column would cost too much."""
     return rows * columns > points * (CELLS_PER_POINT if columns <= COLUMNS_MAX else WIDE_CELLS_PER_POINT)
 
 
@@ -42,7 +42,7 @@ class Cells:
         return Cells(self.names, self.rows[keep], self.columns[keep], self.values[keep])
 
     def moved(self, targets: Positions) -> "Cells":
-        """The values of row i in row `targets[i]`. Those with a negative target are left out."""
+        """Return the cells with the values of row i moved to row `targets[i]`. A negative target drops them."""
         rows = targets[self.rows]
         moved = Cells(self.names, rows, self.columns, self.values)
         return moved if rows.min(initial=0) >= 0 else moved.where(rows >= 0)

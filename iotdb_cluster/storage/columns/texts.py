@@ -41,7 +41,10 @@ class Texts:
         return self.data[start : int(self.ends[row])].decode("utf-8", "surrogateescape")
 
     def are_alike(self) -> bool:
-        """True if all texts are whole numbers, or all are decimal ones. False also if only a loop can tell."""
+        """Tell whether all texts are whole numbers, or all have a decimal point.
+
+        It also says no if only a loop could tell.
+        """
         if self.present is not None or self.data.translate(None, _DECIMAL_CHARACTERS):
             return False
         is_whole = not self.data.translate(None, _INTEGER_CHARACTERS)

@@ -79,7 +79,7 @@ def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
 
 
 def advice_for_text(text: str, data_type: DataType) -> str:
-    """The `widening_advice` for a text that a type does not take."""
+    """Return the advice to widen a series if a wider type would accept this text, and otherwise an empty string."""
     for wider in wider_types(data_type):
         with suppress(ValueError):
             CONVERTERS[wider](text)
@@ -228,7 +228,10 @@ def object_array(values: list[bytes] | tuple[bytes, ...]) -> Values:
 
 
 def fitting(numbers: Values, data_type: DataType) -> NDArray[np.bool_]:
-    """Which numbers a type can hold. FLOAT holds all but the largest ones, with fewer digits; BOOLEAN holds 0 and 1."""
+    """Tell which numbers a type can hold.
+
+    FLOAT holds all but the largest ones, although with fewer digits. BOOLEAN holds 0 and 1.
+    """
     fits: NDArray[np.bool_]
     if data_type not in _WHOLE:
         fits = ~(np.abs(numbers) > np.finfo(NATIVE[data_type]).max) | np.isinf(numbers)

@@ -70,7 +70,7 @@ class WidenedSeries:
         return stored[0], self._types.get(stored, {}).get(device, stored[1])
 
     def with_former_keys(self, keys: Sequence[ColumnKey]) -> frozenset[ColumnKey]:
-        """Some columns, and those from which values may be converted into them."""
+        """Return these columns, and the narrower ones whose values may be converted into them."""
         narrower = [(name, stored) for name, data_type in keys for stored in NARROWER.get(data_type, ())]
         return frozenset([*keys, *self._types.keys() & narrower])
 
@@ -95,7 +95,7 @@ class WidenedSeries:
         return self._classes[narrow]
 
     def convert(self, rows: DeviceRows) -> DeviceRows:
-        """The rows with each value in the present type of its series. The same object if they have that already.
+        """Convert each value to the present type of its series. If none needs that, return the same object.
 
         Joined rows in memory may have a value in two types. The wider one counts, because it was written later.
         """
