@@ -407,6 +407,98 @@ def test_a_set_point_from_before_the_range_is_in_the_chart_and_in_the_download(
     expect(other.get_by_label("Hold values of target")).to_have_attribute("aria-pressed", "false")
 
 
+def test_a_download_has_the_figures_of_each_whole_interval_of_the_local_clock(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    oven, midnight = f"root.{database}.oven", 1_729_980_000_000  # 2024-10-27 in Berlin, which has 25 hours
+    half_hours = [midnight + at * HOUR_MS // 2 for at in range(52)]
+    session.insert_tablet(oven, ["actual"], ["DOUBLE"], half_hours, [list(map(float, range(52)))])
+    changes = [midnight - 24 * HOUR_MS, midnight + HOUR_MS // 4, midnight + 2 * HOUR_MS]
+    session.insert_tablet(oven, ["target", "mode"], ["INT64", "TEXT"], changes, [[20, 100, 60], ["a", "=b,c", "d"]])
+    view = chart_of(oven, "actual", "target", "mode") + f"&join={oven}.target"
+    page = visit(http, view + "&from=2024-10-26T22:40:00Z&to=2024-10-27T01:10:00Z", timezone_id="Europe/Berlin")
+    expect(counts(page)).to_have_text(["5", "1", "1"])
+    interval = page.get_by_label("Rows of the download")
+
+    interval.select_option("Per hour")
+    assert [
+        ["2024-10-27T00:00:00.000+02:00", "0", "0.5", "1", "20", "80", "100", "'=b,c"],
+        ["2024-10-27T01:00:00.000+02:00", "2", "2.5", "3", "100", "100", "100", ""],
+        ["2024-10-27T02:00:00.000+02:00", "4", "4.5", "5", "60", "60", "60", "d"],
+        ["2024-10-27T02:00:00.000+01:00", "6", "6.5", "7", "60", "60", "60", ""],
+    ] == downloaded(page)
+    for name, start, figures in (
+        ("day", "2024-10-27", ["0", "24.5", "49"]),
+        ("week", "2024-10-21", ["0", "24.5", "49"]),
+        ("month", "2024-10-01", ["0", "25.5", "51"]),
+    ):
+        interval.select_option(f"Per {name}")
+        assert [[f"{start}T00:00:00.000+02:00", *figures]] == [row[:4] for row in downloaded(page)]
+
+    page.get_by_label("From").fill("2024-01-01")
+    page.keyboard.press("Enter")
+    expect(counts(page)).to_have_text(["7", "3", "3"])
+    interval.select_option("Per second")
+    page.get_by_role("button", name="Download CSV").click()
+    expect(page.get_by_role("alert")).to_contain_text("Choose a longer interval or a shorter range")
+
+
+RECORD_VALUE_LABELS = """() => {
+  const draw = CanvasRenderingContext2D.prototype.fillText;
+  CanvasRenderingContext2D.prototype.fillText = function (text, x, y) {
+    if (this.textAlign === "right") (this.canvas.labels ??= {})[text] = x >= this.measureText(text).width;
+    draw.call(this, text, x, y);
+  };
+}"""
+
+
+def test_series_that_vary_little_show_their_real_numbers_on_a_phone(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device, seconds = f"root.{database}.lab", range(3_000)
+    columns = {
+        "mass": [(152_402 + at % 3) / 1_000 for at in seconds],
+        "standard": [200.0001] * len(seconds),
+        "meter": [1_234_567_890 + at / 300 for at in seconds],
+        "door": [at < 1_500 for at in seconds],
+    }
+    times = [BEGIN + 1_000 * at for at in seconds]
+    session.insert_tablet(device, list(columns), ["DOUBLE"] * 3 + ["BOOLEAN"], times, list(columns.values()))
+    page = visit(http, "/#cluster", viewport={"width": 360, "height": 800}, is_mobile=True, has_touch=True)
+    page.evaluate(RECORD_VALUE_LABELS)
+    page.goto(http.url + chart_of(device, *columns))
+    figures = page.locator(".legend td.number")
+    expect(figures).to_contain_text(["152.402", "152.403", "152.404", *["200.0001"] * 3, "1,234,567,895"])
+    expect(point_at(page, 0.5)).to_contain_text(["152.403", "200.0001"])
+    expect(page.locator(".tip small").first).to_have_text("152.402 – 152.404")
+
+    fitting = page.locator(".panel:not(.band) canvas").evaluate_all("(all) => all.map(({ labels }) => labels)")
+    assert {"152.402", "152.404"} <= fitting[0].keys() and "1,234,567,895" in fitting[-1]
+    assert [] == [label for labels in fitting for label, fits in labels.items() if not fits]
+    assert 1 == len(set(page.locator(".u-over").evaluate_all("(all) => all.map((plot) => plot.offsetLeft)")))
+    assert 1 == len(set(page.locator("button.option").evaluate_all("(all) => all.map((one) => one.offsetHeight)")))
+    assert page.evaluate("document.documentElement.scrollWidth") <= 360
+
+
+def test_the_search_box_works_by_keyboard(visit: Visit, http: Http, machine: str) -> None:
+    page = visit(http, chart_of(machine, "state"))
+    expect(counts(page)).to_have_text(["6000"])
+    box = page.get_by_label("Find a series")
+    box.fill(f"{machine} oil")
+    box.press("Enter")
+    expect(page.locator(".legend .name")).to_contain_text(["state", "oil"])
+    box.press("Enter")  # The series is already in the chart, and stays there.
+    box.fill(f"{machine} ure")
+    box.press("ArrowDown")
+    expect(page.locator(":focus .name")).to_have_text("pressure")
+    page.keyboard.press("ArrowUp")
+    expect(box).to_be_focused()
+    box.press("ArrowDown")
+    page.keyboard.press("ArrowDown")
+    page.keyboard.press("Enter")
+    expect(page.locator(".legend .name")).to_contain_text(["state", "oil", "temperature"])
+
+
 def test_a_new_tab_returns_to_the_last_view(visit: Visit, http: Http, machine: str) -> None:
     page = visit(http, chart_of(machine, "oil", "pressure"))
     expect(counts(page)).to_have_text(["6000", "6000"])
@@ -734,7 +826,7 @@ def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
         page = visit(http, "/#sql", timezone_id="Europe/Berlin")
         page.get_by_label("Dialect").select_option("standard")
         page.get_by_label("Find a table or column").fill("lab.probe")
-        page.get_by_role("treeitem", name="Probe").click()
+        page.keyboard.press("Enter")
         page.get_by_role("treeitem", name="pH").click()
         page.get_by_role("button", name="Run").click()
         expect(page.locator(".answer td")).to_have_text(["2024-03-31 01:00:00", "7.5"])

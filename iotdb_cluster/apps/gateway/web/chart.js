@@ -9,7 +9,7 @@
 import { ZONE, toMs, toNs } from "./api.js";
 import { AUTOMATIC, limitedExtent, scaleOf } from "./axis.js";
 import { Bands, LEAST_STATE_WIDTH } from "./bands.js";
-import { h, number, time } from "./dom.js";
+import { h, number, statistics, time } from "./dom.js";
 
 export const COLORS = ["#0e9f8e", "#e26d5a", "#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#7d9c2c", "#d45a93"];
 // A line needs this share of its panel's height. Series of one name are meant to be compared, so they need less.
@@ -36,12 +36,23 @@ const TIMES = [
 ];
 // A label is centred on its time, so half of the last one may lie beyond the plot.
 const TIME_LABEL_WIDTH = 68;
+// The axis of values is as wide as its widest label and this margin, but not narrower than LEAST_INDENT.
+const VALUE_LABEL_MARGIN = 14;
+const LEAST_INDENT = 37;
+// Further digits of a label would only show the rounding errors of its position.
+const TICK_DIGITS = 15;
 
 // uPlot takes neither BigInt nor NaN. The tip shows the exact value.
 const finite = (column) => column.map((value) => (value !== null && Number.isFinite(Number(value)) ? Number(value) : null));
 const cssColor = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 const dot = (color) => h("i", { class: "dot", style: { background: color } });
-const tick = (value) => (Math.abs(value) >= 1e12 || (value && Math.abs(value) < 1e-6) ? Number(value.toPrecision(6)).toExponential() : value.toLocaleString("en", { maximumFractionDigits: 9, useGrouping: Math.abs(value) >= 10000 }));
+const ruler = Object.assign(document.createElement("canvas").getContext("2d"), { font: FONT });
+
+function tick(value) {
+  const size = Math.abs(value);
+  if (size >= 1e12 || (size && size < 1e-6)) return Number(value.toPrecision(TICK_DIGITS)).toExponential();
+  return value.toLocaleString("en", { maximumSignificantDigits: TICK_DIGITS, useGrouping: size >= 10000, signDisplay: "negative" });
+}
 
 export class Chart {
   // `heightAround` gives the pixels that the rest of the page needs beside so many tracks.
@@ -83,8 +94,6 @@ export class Chart {
     const groups = shown.isOneAxis && lines.length ? [lines] : byMagnitude(lines);
     const room = innerWidth > 800 ? innerHeight - this.heightAround(shown.tracks.length) - 52 * bands.length : 300;
     const height = Math.round(Math.max(130, Math.min(420, room / groups.length - 26)));
-    const digits = Math.max(3, ...lines.flatMap(({ low, high }) => [low, high].filter(Number.isFinite).map((end) => tick(Number(end.toPrecision(3))).length)));
-    const indent = Math.min(110, 16 + 7 * digits);
     const panels = [
       ...groups.map((tracks) => [tracks, height, linePanel(tracks)]),
       ...bands.map((track) => [[track], BAND_HEIGHT, this.bands.panel(track, shown.range, FONT, cssColor("--text"))]),
@@ -93,22 +102,41 @@ export class Chart {
     this.element.style.minHeight = `${this.element.clientHeight}px`;
     this.clear();
     this.shown = shown;
-    panels.forEach((panel, at) => this.addPanel(...panel, indent, at === panels.length - 1));
+    this.setIndent(LEAST_INDENT);
+    panels.forEach((panel, at) => this.addPanel(...panel, at === panels.length - 1));
     this.element.style.minHeight = "";
   }
 
-  addPanel(tracks, height, { data, series, bands, draw }, indent, hasTimeAxis) {
+  // Sets the width left of the plots. All panels share it, so that their times line up.
+  setIndent(pixels) {
+    this.indent = pixels;
+    this.element.style.setProperty("--indent", `${pixels}px`);
+  }
+
+  // Returns the labels for the ticks of an axis of values, and widens all panels if a label would not fit.
+  fittedLabels(ticks) {
+    const labels = ticks.map(tick);
+    const needed = Math.ceil(Math.max(...labels.map((label) => ruler.measureText(label).width))) + VALUE_LABEL_MARGIN;
+    if (needed > this.indent) {
+      this.setIndent(needed);
+      // uPlot is in the middle of a drawing here. The second one still comes before the browser paints.
+      queueMicrotask(() => this.plots.forEach((plot) => plot.redraw(true, true)));
+    }
+    return labels;
+  }
+
+  addPanel(tracks, height, { data, series, bands, draw }, hasTimeAxis) {
     const { range } = this.shown;
     const [{ isStates, isSampled }] = tracks;
     const keys = tracks.map((track) => h("span", {}, dot(track.color), track.label));
-    const assumed = tracks.filter(({ isAssumed }) => isAssumed).map(({ before, since }) => h("small", {}, `dashed: last value ${number(before)}, from ${time(toNs(since))}`));
+    const assumed = tracks.filter(({ isAssumed }) => isAssumed).map(({ before, since }) => h("small", {}, `dashed: last value ${number(before, 0)}, from ${time(toNs(since))}`));
     const states = isStates ? this.bands.statesOf(tracks[0], range) : [];
     const units = new Set(tracks.map(({ unit }) => unit).filter(Boolean));
     const scale = isStates ? { range: [0, 1] } : scaleOf(tracks);
     const isCutOff = !isStates && "range" in scale && tracks.some(({ extent }) => extent.low < scale.range[0] || extent.high > scale.range[1]);
     const place = h("div", { class: isStates ? "panel band" : "panel" },
       h("div", { class: "head" },
-        h("span", { class: "unit", style: { "min-width": `${indent}px` } }, isStates ? "" : [...units].join(", ")),
+        h("span", { class: "unit" }, isStates ? "" : [...units].join(", ")),
         h("div", { class: "keys" }, keys, assumed,
           isSampled && h("small", {}, "zoom in to see every change at its exact time"),
           isCutOff && h("small", {}, "some values lie beyond the axis")),
@@ -121,12 +149,12 @@ export class Chart {
     const padding = isStates ? 0 : 7;
     const plot = new uPlot({
       width: this.width, height: height + (hasTimeAxis ? TIME_AXIS_HEIGHT : 0), series: [{}, ...series], bands,
-      padding: [padding, TIME_LABEL_WIDTH / 2, hasTimeAxis ? 0 : padding, isStates ? indent : 0],
+      padding: [padding, TIME_LABEL_WIDTH / 2, hasTimeAxis ? 0 : padding, () => (isStates ? this.indent : 0)],
       legend: { show: false },
       scales: { x: { range: [range.from / 1000, range.to / 1000] }, y: scale },
       axes: [
         { ...axis, space: TIME_LABEL_WIDTH, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIMES : (_, ticks) => ticks.map(() => "") },
-        { ...axis, show: !isStates, size: indent, space: 26, values: (_, ticks) => ticks.map(tick) },
+        { ...axis, show: !isStates, size: () => this.indent, space: 26, values: (_, ticks) => this.fittedLabels(ticks) },
       ],
       cursor: { y: false, drag: { x: true, y: false, setScale: false }, points: marker, sync: { key: "chart", filters: { pub: (type) => type === "mousemove" } } },
       hooks: {
@@ -165,7 +193,8 @@ export class Chart {
         const value = track.values[at];
         const withUnit = (text) => (track.unit ? `${text} ${track.unit}` : text);
         if (!track.least) return row(track.color, track.label, withUnit(typeof value === "bigint" ? number(value) : String(value)));
-        return row(track.color, track.label, withUnit(number(value)), track.least[at] === track.greatest[at] ? "" : `${number(track.least[at])} – ${number(track.greatest[at])}`);
+        const [least, mean, greatest] = statistics(track.least[at], value, track.greatest[at]);
+        return row(track.color, track.label, withUnit(mean), least === greatest ? "" : `${least} – ${greatest}`);
       }),
       ...tracks.filter((track) => track.isStates).flatMap((track) => {
         const tip = this.bands.tipAt(track, this.shown.range, moment, plot.root.closest(".band") ? shortest : 0);

@@ -4,8 +4,9 @@ import { address, pageName, parameters, remember } from "./address.js";
 import { isAbort, run, user } from "./api.js";
 import { AUTOMATIC, isManual, limitsForm, limitsIn, limitsText } from "./axis.js";
 import { COLORS, Chart } from "./chart.js";
-import { failed, h, icon, loading, number, redraw } from "./dom.js";
-import { saveChart } from "./download.js";
+import { failed, h, icon, loading, number, redraw, statistics } from "./dom.js";
+import { saveChart, saveIntervals } from "./download.js";
+import { INTERVALS } from "./intervals.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
 import { attributesOf, countOf, describe, newestTime, trackOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
@@ -16,6 +17,7 @@ const REFRESH_MS = 5000;
 const REFRESH_MAX_MS = 300000;
 const FRAME_HEIGHT = 280;
 const LEGEND_ROW_HEIGHT = 35;
+const FIGURES = ["Points", "Min", "Mean", "Max"];
 const HOUR = 36e5;
 const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
@@ -50,7 +52,16 @@ export function dataPage(place, signal) {
   const axisEditor = h("div", {});
   const card = h("div", { class: "card chart" }, bar.element, note, chart.element, axisEditor);
   const legend = h("div", { class: "legend" });
-  place.append(tree.element, h("div", { class: "content" }, card, legend));
+  // The bar is outside the legend for the same reason: a refresh would close the list of intervals.
+  const intervalChoice = h("select", { "aria-label": "Rows of the download" },
+    h("option", {}, "Every point"),
+    h("optgroup", { label: "Minimum, mean and maximum" }, INTERVALS.map(({ text, sql }) => h("option", { value: sql }, `Per ${text}`))));
+  const oneAxis = h("button", { onclick: () => { isOneAxis = !isOneAxis; load({ isStep: true }); } }, "One axis");
+  const actions = h("div", { class: "bar", hidden: true },
+    h("button", { onclick: () => { location.hash = address("sql", [["sql", statement()]]); } }, icon("sql"), "Open in SQL"),
+    oneAxis,
+    h("span", { class: "bar" }, h("button", { onclick: saveCsv }, icon("download"), "Download CSV"), intervalChoice));
+  place.append(tree.element, h("div", { class: "content" }, card, legend, actions));
 
   function add(names) {
     const path = sqlPath(names);
@@ -222,22 +233,21 @@ export function dataPage(place, signal) {
 
   function legendRow(series) {
     const { names, color, summary = [], error } = series;
+    const texts = [number(summary[0]), ...statistics(...summary.slice(1))];
     return h("tr", {},
       h("td", {}, h("i", { class: "dot", style: { background: color } })),
       h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), holdButton(series), " ", keepButton(series), " ", series.isLine && axisButton(series)),
-      error ? h("td", { class: "problem", colSpan: 4 }, error.message) : [0, 1, 2, 3].map((at) => h("td", { class: "number", title: summary[at] }, number(summary[at]))),
+      error ? h("td", { class: "problem", colSpan: 4 }, error.message) : FIGURES.map((label, at) => h("td", { class: "number", "data-label": label, title: summary[at] }, texts[at])),
       h("td", {}, h("button", { class: "quiet", title: "Remove", "aria-label": `Remove ${names.at(-1)}`, onclick: () => toggle(names) }, icon("close"))));
   }
 
   function drawLegend() {
+    actions.hidden = !shown.length || !range;
+    Object.assign(oneAxis, { hidden: shown.length < 2, ariaPressed: String(isOneAxis) });
     if (!shown.length) return legend.replaceChildren();
     const rows = shown.map(legendRow);
     redraw(legend,
-      h("table", {}, h("thead", {}, h("tr", {}, ["", "Series", "Points", "Min", "Mean", "Max", ""].map((text, at) => h("th", { class: at > 1 ? "number" : "" }, text)))), h("tbody", {}, rows)),
-      range && h("div", { class: "bar" },
-        h("button", { onclick: () => { location.hash = address("sql", [["sql", statement()]]); } }, icon("sql"), "Open in SQL"),
-        h("button", { onclick: saveCsv }, icon("download"), "Download CSV"),
-        shown.length > 1 && h("button", { "aria-pressed": String(isOneAxis), onclick: () => { isOneAxis = !isOneAxis; load({ isStep: true }); } }, "One axis")));
+      h("table", {}, h("thead", {}, h("tr", {}, ["", "Series", ...FIGURES, ""].map((text, at) => h("th", { class: at > 1 ? "number" : "" }, text)))), h("tbody", {}, rows)));
   }
 
   function statement() {
@@ -247,7 +257,12 @@ export function dataPage(place, signal) {
   function saveCsv() {
     say("Downloading …");
     const drawn = shown.filter(({ error }) => !error).map((series) => ({ ...series, isHeld: isHeld(series) }));
-    saveChart(drawn.length ? drawn : shown, chart.shown?.range ?? resolve(range), `${shown[0].names.at(-1)}.csv`).then(() => say(null), (error) => note.replaceChildren(failed(error)));
+    const series = drawn.length ? drawn : shown;
+    const ends = chart.shown?.range ?? resolve(range);
+    const name = shown[0].names.at(-1);
+    const interval = INTERVALS.find(({ sql }) => sql === intervalChoice.value);
+    const saving = interval ? saveIntervals(series, ends, interval, `${name}-${interval.sql}.csv`) : saveChart(series, ends, `${name}.csv`);
+    saving.then(() => say(null), (error) => note.replaceChildren(failed(error)));
   }
 
   // A first visit shows a chart at once.

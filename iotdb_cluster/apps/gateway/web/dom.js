@@ -77,12 +77,35 @@ export function icon(name) {
 
 export const isNumber = (value) => typeof value === "number" || typeof value === "bigint";
 
-export function number(value) {
+// A number with at most EXACT_DIGITS digits was probably measured, so it is shown in full. A longer one was probably computed.
+const EXACT_DIGITS = 10;
+const LEAST_DIGITS = 5;
+const DOUBLE_DIGITS = 17;
+
+// Writes a number for people. A long number is rounded, but keeps enough digits to show a `difference` with two of them.
+export function number(value, difference = Infinity) {
   if (value === null || value === undefined) return "–";
   if (typeof value === "bigint") return value.toLocaleString("en");
-  if (typeof value !== "number") return String(value);
-  if (Math.abs(value) >= 10000 && Math.abs(value) < 1e18) return value.toLocaleString("en", { maximumFractionDigits: 1 });
-  return String(Number(value.toPrecision(5)));
+  if (!Number.isFinite(value)) return String(value);
+  const isGrouped = Math.abs(value) >= 10000 && Math.abs(value) < 1e18;
+  const exponentOf = (amount) => Math.floor(Math.log10(Math.abs(amount)));
+  const digitsFor = (step) => Math.min(DOUBLE_DIGITS, Math.max(LEAST_DIGITS, exponentOf(value) - exponentOf(step) + 2));
+  const isShort = Number(value.toPrecision(EXACT_DIGITS)) === value;
+  const rounded = isShort ? value : Number(value.toPrecision(digitsFor(isGrouped ? Math.min(1, difference) : difference)));
+  return isGrouped ? rounded.toLocaleString("en", { maximumFractionDigits: DOUBLE_DIGITS }) : String(rounded);
+}
+
+// Writes numbers that are read side by side, with enough digits to tell them apart. If all are equal, they keep every digit.
+export function numbersApart(values) {
+  const distinct = [...new Set(values.filter(isNumber).map(Number).filter(Number.isFinite))].sort((a, b) => a - b);
+  const difference = distinct.length > 1 ? Math.min(...distinct.slice(1).map((value, at) => value - distinct[at])) : 0;
+  return values.map((value) => number(value, difference));
+}
+
+// Writes a minimum, a mean and a maximum. Rounding errors can put the mean of a constant beside it, which must not show.
+export function statistics(min, mean, max) {
+  const bounded = [min, mean, max].every(isNumber) ? (mean < min ? min : mean > max ? max : mean) : mean;
+  return numbersApart([min, bounded, max]);
 }
 
 export const counted = (count, one, many = `${one}s`) => `${count.toLocaleString("en")} ${count === 1 ? one : many}`;

@@ -102,7 +102,7 @@ async function windowsOf(names, functions, range, width, options) {
 }
 
 // The expression for the mean. The aggregates refuse integers beyond 2^53 without a CAST, which makes them slower.
-async function meanOf({ names, type, isHeld, before }, range, signal) {
+export async function meanOf({ names, type, isHeld, before }, range, signal) {
   const bounds = type === "INT64" ? [before, ...firstRow(await select(names, ["min_value", "max_value"], within(range), { signal }))] : [];
   const needsCast = bounds.some((bound) => Math.abs(Number(bound)) >= 2 ** 53);
   return (path) => {

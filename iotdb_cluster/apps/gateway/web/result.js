@@ -2,7 +2,7 @@
 
 import { NUMERIC, isAbort, toMs } from "./api.js";
 import { COLORS, Chart } from "./chart.js";
-import { counted, failed, h, icon, number } from "./dom.js";
+import { counted, failed, h, icon, numbersApart } from "./dom.js";
 import { engineOf, isStandard } from "./engines.js";
 import { outagesOf, stretchAt } from "./outages.js";
 import { isPlainPath, namesOf } from "./paths.js";
@@ -86,10 +86,11 @@ function bars({ names, types, columns }) {
     const low = Math.min(0, ...lengths);
     const span = Math.max(0, ...lengths) - low || 1;
     const percent = (length) => `${(100 * length) / span}%`;
+    const texts = numbersApart(columns[place]);
     const rows = lengths.flatMap((length, row) => [
       h("span", {}, labels.map((column) => column[row] ?? "null").join(" / ")),
       h("i", { style: { width: percent(Math.abs(length)), "margin-left": percent(Math.min(0, length) - low), background: COLORS[at % COLORS.length] } }),
-      h("span", { class: "number" }, number(columns[place][row])),
+      h("span", { class: "number" }, texts[row]),
     ]);
     return h("div", { class: "bars" }, h("b", {}, names[place]), rows);
   }));

@@ -2,6 +2,7 @@
 
 import { isAbort, request } from "./api.js";
 import { empty, failed, h, icon, loading, redraw, sideBar } from "./dom.js";
+import { connectKeys } from "./keyboard.js";
 
 const TABLES_SHOWN = 200;
 const RESERVED = /^(all|and|any|array|as|asc|both|case|cast|check|column|constraint|create|current_\w+|default|desc|distinct|do|else|end|except|false|fetch|for|foreign|from|full|grant|group|having|in|inner|intersect|into|is|join|lateral|leading|left|like|limit|natural|not|null|offset|on|only|or|order|outer|primary|references|right|select|some|table|then|to|trailing|true|union|unique|user|using|when|where|window|with)$/;
@@ -19,11 +20,17 @@ export class Tables {
     this.expanded = new Set();
     this.list = h("div", { class: "tree", role: "tree", "aria-label": "Tables" });
     this.input = h("input", { type: "search", placeholder: "Find a table or column", "aria-label": "Find a table or column", oninput: () => this.draw() });
+    connectKeys(this.input, this.list, () => this.loading);
     this.element = sideBar("Tables", [this.input, this.list]);
   }
 
   // This starts the process behind the PostgreSQL port, so it waits until the user chooses standard SQL.
-  async reload() {
+  reload() {
+    this.loading = this.load();
+    return this.loading;
+  }
+
+  async load() {
     this.error = null;
     this.draw();
     try {

@@ -2,6 +2,7 @@
 
 import { NUMERIC, isAbort, request, run, toNs, typed } from "./api.js";
 import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, sideBar, time } from "./dom.js";
+import { connectKeys } from "./keyboard.js";
 import { OUTAGE_FACTOR } from "./outages.js";
 import { belowRoot, namesOf, sqlPath } from "./paths.js";
 import { END_OF_PRESENT, newestInterval } from "./points.js";
@@ -54,9 +55,14 @@ export class Tree {
     this.colors = new Map();
     this.matches = null;
     this.refreshSoon = debounced(() => this.refresh(), 100);
-    this.list = h("div", { class: "tree", role: "tree", "aria-label": "Series", onkeydown: (event) => this.key(event), onscroll: this.refreshSoon });
+    this.list = h("div", { class: "tree", role: "tree", "aria-label": "Series", onscroll: this.refreshSoon });
     const search = debounced(() => this.search(input.value.trim()), TYPING_MS);
-    const input = h("input", { type: "search", placeholder: "Find a series", "aria-label": "Find a series", oninput: search });
+    const input = h("input", { type: "search", placeholder: "Find a series", "aria-label": "Find a series", enterKeyHint: "go", oninput: search });
+    connectKeys(input, this.list, () => {
+      search.cancel();
+      if (input.value.trim() !== (this.matches?.parameters.text ?? "")) this.search(input.value.trim());
+      return this.matches?.pending;
+    });
     this.element = sideBar("Series", [input, this.list], this.refreshSoon);
     const timer = setInterval(() => showsTypes || this.refresh(), REFRESH_MS);
     signal.addEventListener("abort", () => { clearInterval(timer); search.cancel(); this.refreshSoon.cancel(); });
@@ -212,17 +218,6 @@ export class Tree {
       if (!point || !this.isOld(path) || ageMs(point) > ALWAYS_OLD_MS || this.intervals.get(path)?.ns === point.ns) continue;
       this.intervals.set(path, { ms: await newestInterval(names, this.signal), ns: point.ns });
     }
-  }
-
-  key(event) {
-    const items = [...this.list.querySelectorAll("[role=treeitem]")];
-    const at = items.indexOf(document.activeElement);
-    const isExpanded = document.activeElement.getAttribute("aria-expanded");
-    if (event.key === "ArrowDown") items[at + 1]?.focus();
-    else if (event.key === "ArrowUp") items[at - 1]?.focus();
-    else if ((event.key === "ArrowRight" && isExpanded === "false") || (event.key === "ArrowLeft" && isExpanded === "true")) document.activeElement.click();
-    else return;
-    event.preventDefault();
   }
 
   // Updates the newest values of the visible series. Values that could not be updated are struck through.
