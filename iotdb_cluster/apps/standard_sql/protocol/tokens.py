@@ -23,6 +23,11 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _COMMENT_MARK = re.compile(r"/\*|\*/")
+_ESCAPE = re.compile(
+    r"''|\\(?:(?P<octal>[0-7]{1,3})|x(?P<byte>[0-9A-Fa-f]{1,2})|(?P<code>u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8})|(?P<sign>.))",
+    re.DOTALL,
+)
+_CONTROL_CHARACTERS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 
 
 class Kind(Enum):
@@ -66,7 +71,7 @@ def tokens_of(text: str) -> Iterator[Token]:
             case "string":
                 yield Token(Kind.STRING, found[1:-1].replace("''", "'"), start, at)
             case "escaped":
-                yield Token(Kind.STRING, re.sub(r"\\(.)|'(')", r"\1\2", found[2:-1]), start, at)
+                yield Token(Kind.STRING, _unescaped(found[2:-1]), start, at)
             case "dollars":
                 if (closing := text.find(found, at)) < 0:
                     raise _unterminated("string", text, start)
@@ -80,6 +85,31 @@ def tokens_of(text: str) -> Iterator[Token]:
                 at = _end_of_comment(text, start)
             case "open_quote":
                 raise _unterminated("string" if found == "'" else "name", text, start)
+
+
+def _unescaped(content: str) -> str:
+    """Decode the escapes of a string such as `E'a\\tb'` as PostgreSQL does. Raises `PgError` if they give no text."""
+    try:
+        # An escaped byte is part of a character in UTF-8, and two escaped surrogates are one character.
+        data = _ESCAPE.sub(_character_of, content).encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
+        text = data.encode(errors="surrogateescape").decode()
+    except (ValueError, OverflowError):
+        text = "\0"
+    if "\0" in text:
+        raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, f"invalid escape sequence in E'{content[:40]}'")
+    return text
+
+
+def _character_of(escape: re.Match[str]) -> str:
+    """Return the character that an escape stands for. A byte beyond ASCII becomes a surrogate."""
+    if escape["code"]:
+        return chr(int(escape["code"][1:], 16))
+    if escape["octal"] or escape["byte"]:
+        byte = int(escape["octal"], 8) % 256 if escape["octal"] else int(escape["byte"], 16)
+        return bytes([byte]).decode(errors="surrogateescape")
+    if escape["sign"] in ("u", "U"):
+        raise ValueError("a Unicode escape lacks digits")
+    return _CONTROL_CHARACTERS.get(escape["sign"], escape["sign"] or "'")
 
 
 def _end_of_comment(text: str, start: int) -> int:

@@ -18,6 +18,11 @@ def copied(connection, sql):
     [
         ("", [b'1\ta\\tb"\\\\\t\t\\N\tt\n']),
         ("WITH CSV HEADER", [b"n,s,empty,gap,ok\n", b'1,"a\tb""\\","",,t\n']),
+        (r"(FORMAT csv, DELIMITER E'\t')", [b'1\t"a\tb""\\"\t""\t\tt\n']),
+        (
+            r"(FORMAT csv, DELIMITER E'\073', NULL E'\x41\u00e4\303\xa4\ud83d\ude42\U0001F642\q\\\'''\b')",
+            ['1;"a\tb""\\";;Aää🙂🙂q\\\'\'\b;t\n'.encode()],
+        ),
         ("(FORMAT csv, DELIMITER ';', NULL 'null', HEADER false)", [b'1;"a\tb""\\";;null;t\n']),
     ],
 )
@@ -43,6 +48,7 @@ def test_copy_in_binary_format(connection):
         ("COPY (DELETE FROM press) TO STDOUT", "25006"),
         ("COPY press TO 'rows.csv'", "25006"),
         ("COPY press FROM STDIN", "25006"),
+        *((f"COPY press TO STDOUT (NULL E'{escape}')", "22021") for escape in (r"\xff", r"\u12", r"\0", r"\ud83d")),
     ],
 )
 def test_errors_of_copy(connection, sql, state):
