@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from iotdb_cluster.apps.import_export.exporter import lines
+from iotdb_cluster.apps.import_export.exporter import formats, lines
 from iotdb_cluster.apps.import_export.exporter.exporter import export_query
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.cli import main
@@ -135,6 +135,16 @@ def test_points_that_lines_cannot_hold_are_refused(session, points, reason):
     for tablet in points:
         session.insert_tablet(*tablet)
     assert_refused(session, "SELECT ** FROM root", "p.lp", reason)
+
+
+def test_a_measurement_called_time_does_not_replace_the_timestamps(session, monkeypatch):
+    monkeypatch.setattr(formats, "PART_ROWS", 1)
+    session.insert_tablet(*point(name="Time", value=1.5))
+    for name in ("p.json", "p.parquet", "p.csv"):
+        assert_refused(session, BY_DEVICE, name, "several columns called Time")
+    assert_refused(session, "SELECT *, * FROM root.p.d", "p.json", "several columns called root.p.d.")
+    assert '"Time": "2024-03-14T10:00:00.000Z"' in exported(BY_DEVICE, "p.json", "--typed-header")[1]
+    assert [f"d Time=1.5 {NS}"] == exported(BY_DEVICE, "p.lp")[3:]
 
 
 def test_results_that_lines_cannot_hold_are_refused(session):

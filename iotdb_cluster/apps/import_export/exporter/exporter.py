@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -146,6 +147,7 @@ def export_query(
         # In this dialect, a path means all series below it.
         session.dialect = "2020"
     with _rows_of(session, query) as (schema, tables):
+        _check_headings(_labelled(schema, kind, form, typed_header=typed_header), kind)
         if state.parts and state.columns != columns_of(schema):
             raise CommandRefused(f"{source}: has other columns than when the export began; run it without --resume")
         tables = skip_rows(tables, state.rows, state.last_time) if is_query else tables
@@ -158,8 +160,8 @@ def export_query(
                 rest = []
             on_progress(parts.state.rows + sum(map(len, rest)))
     schema = with_binary(schema, chain(map(pa.parquet.read_schema, parts.paths()), (each.schema for each in rest)))
-    tables = (file.noted(table.cast(schema)) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
-    labelled = with_types(schema) if typed_header and kind in (CSV, JSON) and form != IOTDB else schema
+    tables = (file.noted(table.cast(schema)) for table in chain(map(_read_part, parts.paths()), rest))
+    labelled = _labelled(schema, kind, form, typed_header=typed_header)
     tables = (table.rename_columns(labelled.names) for table in tables)
     if guard and kind == CSV and form == PLAIN:
         labelled, tables = guarded_tables(labelled, tables)
@@ -169,6 +171,31 @@ def export_query(
         rows = write(labelled, tables, out)
     parts.remove()
     return Exported(rows, file.kept)
+
+
+def _labelled(schema: pa.Schema, kind: str, form: str, *, typed_header: bool) -> pa.Schema:
+    """Return the columns with the headings that the file gets."""
+    return with_types(schema) if typed_header and kind in (CSV, JSON) and form != IOTDB else schema
+
+
+def _check_headings(schema: pa.Schema, kind: str) -> None:
+    """Raise `CommandRefused` if a reader of the file could not tell two columns apart.
+
+    JSON and Parquet find a column by its name. CSV may repeat a heading, except that of the timestamps, and line
+    protocol has no headings.
+    """
+    repeated = [name for name, count in Counter(schema.names).items() if count > 1 and (kind != CSV or name == TIME)]
+    if repeated and kind != LINES:
+        raise CommandRefused(
+            f"the result has several columns called {repeated[0]}, so the file could not be read correctly. Select "
+            "the columns by name, and give one of them another name with AS"
+        )
+
+
+def _read_part(path: Path) -> pa.Table:
+    """Read a part of the export. Unlike `read_table`, this accepts columns with equal names."""
+    with pa.parquet.ParquetFile(path) as file:
+        return file.read()
 
 
 def _writer_of(session: Session, kind: str, form: str, on_note: Callable[[str], None]) -> Writer:
