@@ -252,7 +252,12 @@ def _report_verdict(verdict: "Verdict", bad_rows: Path | None) -> None:
             "the cluster differs from the files. Check that the options are those of the import, and that this user "
             "may read the series. Without --verify, the command writes the values of the files"
         )
-    if verdict.missing or verdict.different or verdict.bad.count:
+    if verdict.rounded:
+        complain(
+            f"the cluster lacks digits of {counted(verdict.rounded, 'point')}, because the types of their series round "
+            "them. For a FLOAT series, run ALTER TIMESERIES ... SET DATA TYPE DOUBLE, and import the files again"
+        )
+    if verdict.missing or verdict.different or verdict.rounded or verdict.bad.count:
         raise typer.Exit(1)
 
 

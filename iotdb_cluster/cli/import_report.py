@@ -41,10 +41,11 @@ def describe(layouts: Sequence[Layout]) -> Iterator[str]:
 
 def describe_verdict(verdict: Verdict) -> Iterator[str]:
     yield from verdict.examples
-    total = verdict.equal + verdict.missing + verdict.different + verdict.expired
+    total = verdict.equal + verdict.missing + verdict.different + verdict.rounded + verdict.expired
     counts = f"{verdict.equal:,} equal, {verdict.missing:,} missing, {verdict.different:,} different"
+    rounded = f", {verdict.rounded:,} rounded" if verdict.rounded else ""
     expired = f", {verdict.expired:,} expired (older than their TTL)" if verdict.expired else ""
-    yield f"{total:,} {plural(total, 'point')}: {counts}{expired}"
+    yield f"{total:,} {plural(total, 'point')}: {counts}{rounded}{expired}"
 
 
 def _form(layout: Layout) -> Iterator[str]:

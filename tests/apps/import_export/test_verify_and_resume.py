@@ -103,6 +103,27 @@ def test_verify_accepts_a_series_that_was_widened(run, sql):
     assert (0, ["5 points: 5 equal, 0 missing, 0 different"]) == said(run(*command, "--verify"))
 
 
+@pytest.mark.parametrize(
+    ("form", "kind", "kept", "rounded", "stored"),
+    [
+        ("csv", "FLOAT", "20.1", "1234567.01", "1.234567e+06"),
+        ("csv", "DOUBLE", "0.10000000000000001", "0.12345678901234567891", "0.12345678901234568"),
+        ("csv", "DOUBLE", "1" + "0" * 30, str(2**53 + 1), "9007199254740992.0"),
+        ("csv", "TIMESTAMP", "2024-01-01T00:00:00.001Z", "2024-01-01T00:00:00.0015Z", f"{T}001"),
+        ("lp", "FLOAT", "20.1", "16777217i", "1.6777216e+07"),
+        ("lp", "DOUBLE", "7i", f"{2**53 + 1}i", "9007199254740992.0"),
+        ("lp", "TIMESTAMP", f"{T}001000t", f"{T}001500t", f"{T}001"),
+    ],
+)
+def test_verify_does_not_call_a_rounded_value_equal(run, sql, form, kind, kept, rounded, stored):
+    command = *file_of(form, "root.digits", [(T, rounded), (T, kept), (T + 1, rounded)]), "--types", f"x={kind}"
+    assert 0 == run(*command).exit_code
+    done = run(*command, "--verify")
+    sql("DROP DATABASE root.digits")
+    example = f"root.digits.m.x at 2024-01-01T00:00:01.000Z: rounded to {stored} in the cluster"
+    assert (1, [example, "2 points: 1 equal, 0 missing, 0 different, 1 rounded"]) == said(done)
+
+
 def test_verify_exits_with_2_if_it_cannot_compare(run):
     command = file_of("lp", "root.unread", [(T, 1), (T + 1, 2), (T + 2, "")])
     run(*command, "--bad-rows", "bad.csv")

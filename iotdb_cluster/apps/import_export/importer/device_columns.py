@@ -24,6 +24,7 @@ _NAME_WORD = re.compile(
 _VALUE_WORD = re.compile(r"(?:var|tag|mess|_)?(?:value|val|wert|valeur|valor|state|reading|payload)", re.IGNORECASE)
 _ROW_NUMBERS = re.compile(r"#?|Unnamed: 0|__index_level_\d+__")
 _FLUX_EXTRAS = ("result", "table", "_start", "_stop")
+_FLUX_HEADINGS = ({"_time", "_measurement"}, {"_time", "result", "table"})
 _CANDIDATES_MAX = 3
 
 
@@ -47,7 +48,7 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
     extras = [
         name for name, place in free.items() if sample and _counts_rows(layout.headings[place], place, sample[place])
     ]
-    is_flux = {"_measurement", "_time"} <= set(layout.headings)
+    is_flux = any(names <= set(layout.headings) for names in _FLUX_HEADINGS)
     extras += [name for name in _FLUX_EXTRAS if is_flux and name in free]
     layout.skip_columns = [*layout.skip_columns, *extras]
     free = {name: place for name, place in free.items() if name not in extras and layout.headings[place]}
@@ -58,8 +59,10 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
         tags = sorted(free.keys() - {"_measurement", "_field", "_value"})
         layout.device_columns, layout.series_column = ["_measurement", *tags], "_field"
         return []
-    if is_flux and "_measurement" in free:
-        layout.device_columns = ["_measurement"]
+    if is_flux:
+        _find_flux_devices(layout, list(free))
+        if layout.series_column:
+            return []
     elif list(layout.headings[:3]) == ["name", "tags", "time"] and {"name", "tags"} <= free.keys():
         layout.device_columns = ["name", "tags"]
     elif layout.is_of_influxdb and layout.headings[0] == "name" and "name" in free:
@@ -72,6 +75,22 @@ def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -
         {name: sample[at] for name, at in free.items() if not is_series_heading(name)} if sample else {},
         len(free),
     )
+
+
+def _find_flux_devices(layout: Layout, free: Sequence[str]) -> None:
+    """Take the measurement and the tags of a table that a query has reshaped, for example with `pivot` or `keep`."""
+    measurement = ["_measurement"] * ("_measurement" in free)
+    others = set(free) - {"_measurement"}
+    tags = others.intersection(layout.group_key) - {"_value"}
+    if "_field" in tags and others - tags == {"_value"}:
+        layout.series_column = "_field"
+    # A table needs a column of values, even if the query has grouped by all of them.
+    layout.device_columns = [*measurement, *sorted(tags - {layout.series_column} if tags != others else ())]
+
+
+def is_value_heading(heading: str) -> bool:
+    """True for a heading such as `value`, which suggests that another column says what was measured."""
+    return _VALUE_WORD.fullmatch(heading) is not None
 
 
 def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -> list[Candidate]:

@@ -1,77 +1,103 @@
 """Watches the columns that may name the sensor of each row, although no two rows have the same time."""
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.apps.import_export.importer.cells.values import NO_VALUE
 from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.device_columns import is_value_heading
 from iotdb_cluster.apps.import_export.importer.layout import Layout
 from iotdb_cluster.apps.import_export.importer.reader import Rows
 
+NARROW_COLUMNS_MAX = 3
+"""A narrow file has one column of values, and perhaps a quality and a unit."""
+
+_PUNCTUATION = re.compile(r"[\s_.,:#/()\[\]-]")
 _SENSOR_WORD = re.compile(
     r"(?:tag|var|variable|entity|sensor|series|metric|signal|(?:data)?point|item|channel|topic|parameter|device|dev"
     r"|measurement|metadata|location|room|site|station|host|node|machine|meter|asset|probe|logger|serial|mac"
-    r"|line|messstelle|maschine|raum|standort)[ _-]?(?:name|id|path|key|index|no|nr|number)?|id|name",
+    r"|line|messstelle|maschine|raum|standort)(?:name|id|path|key|index|no|nr|num(?:ber)?)?|id|name",
     re.IGNORECASE,
 )
-_ID_ENDING = re.compile(r"(?:(?:^|[ _-])(?i:id)|[a-z]I[dD])$")
+_ID_ENDING = re.compile(r"(?:(?:^|[ _-])(?i:id)|[a-z]I[dD])\W*$")
 _STATE_WORD = re.compile(
     r"stat(?:e|us)|shift|mode(?!m)|qualit|flag|alarm|error|event|result|note|comment|message|text|direction"
     r"|value(?!_?id)|batch|(?<!rec)order|recipe|product|operator|zustand|schicht|güte|wert",
     re.IGNORECASE,
 )
 _STATE = re.compile(r"true|false|t|f|on|off|yes|no|open|closed|ok|good|bad|running|stopped", re.IGNORECASE)
-_NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?: .*|\W*)", re.IGNORECASE)
+_NUMBER = re.compile(r"[-+.,]?\d[\d.,]*(?:e[-+]?\d+)?(?P<unit> .*|\W*)", re.IGNORECASE)
 _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _COLUMNS_MAX = 5
+_ROTATION_CHANGES_SHARE = 0.75
 _IDS_MAX = 100_000
 """A column with more different cells numbers the rows."""
 
 
 def is_sensor_heading(heading: str) -> bool:
-    return _SENSOR_WORD.fullmatch(heading) is not None
+    """True for a heading such as `sensor_id`, `Sensor No.` or `PumpId`, which says that its column names sensors."""
+    return bool(_SENSOR_WORD.fullmatch(_PUNCTUATION.sub("", heading)) or _ID_ENDING.search(heading))
 
 
-def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[int, str]) -> list[int]:
-    """Find the columns whose heading and first cells could be those of ids, the likeliest first."""
+def is_plain_value_heading(heading: str) -> bool:
+    """True for a heading such as `value`, which names neither a quantity nor a state."""
+    return is_value_heading(_PUNCTUATION.sub("", heading)) and heading.lower() != "state"
+
+
+def possible_ids(layout: Layout, sample: Sequence[pa.Array], declared: Mapping[int, str]) -> dict[int, bool]:
+    """Find the columns that could have ids, the likeliest first. A column maps to True if it could be measured, too."""
     if not layout.prefix:
-        return []  # A database like this one has written the file, and its headings say what the series are.
+        return {}  # A database like this one has written the file, and its headings say what the series are.
     if layout.is_of_influxdb and sample and layout.headings[1] == "tags" and sample[1].null_count < len(sample[1]):
-        return []  # The rows are grouped by their tags, so the other columns are fields.
-    taken = {*layout.time_columns, *layout.skip_columns, *(layout.device_columns or ())}
-    places = [
-        place
-        for place, cells in enumerate(sample)
-        if layout.headings[place] not in taken
-        and _may_have_ids(layout.headings[place], cells, is_tag=layout.is_of_influxdb and declared.get(place) == "TEXT")
-    ]
-    return sorted(places, key=lambda place: not is_sensor_heading(layout.headings[place]))[:_COLUMNS_MAX]
+        return {}  # The rows are grouped by their tags, so the other columns are fields.
+    taken = {*layout.time_columns, *layout.skip_columns, *(layout.device_columns or ()), ""}
+    free = {place: layout.headings[place] for place in range(len(sample)) if layout.headings[place] not in taken}
+    is_narrow = len(free) <= NARROW_COLUMNS_MAX + 1 and any(map(is_plain_value_heading, free.values()))
+    found = {}
+    for place, heading in free.items():
+        texts = _first_texts(heading, sample[place])
+        if texts is None:
+            continue
+        is_named = is_sensor_heading(heading) or (layout.is_of_influxdb and declared.get(place) == "TEXT")
+        are_ids = _ID_ENDING.search(heading) or (is_named and all(map(str.isdecimal, texts)))
+        may_be_measured = not are_ids and _are_quantities(texts)
+        if not may_be_measured or is_named or is_narrow:
+            found[place] = may_be_measured
+    places = sorted(found, key=lambda place: (found[place], not is_sensor_heading(free[place])))
+    return {place: found[place] for place in places[:_COLUMNS_MAX]}
 
 
-def _may_have_ids(heading: str, cells: pa.Array, *, is_tag: bool) -> bool:
-    if is_series_heading(heading) or _STATE_WORD.search(heading):
-        return False
-    if not (pa.types.is_string(cells.type) or pa.types.is_integer(cells.type)):
-        return False
-    if _ID_ENDING.search(heading):
-        return True
-    may_count = is_tag or is_sensor_heading(heading)
+def _first_texts(heading: str, cells: pa.Array) -> list[str] | None:
+    """Return the first values of a column as strings, or None if the column has states or cannot have ids."""
+    is_plain = pa.types.is_string(cells.type) or pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type)
+    if not is_plain or is_series_heading(heading) or is_value_heading(heading) or _STATE_WORD.search(heading):
+        return None
     texts = [str(cell).strip() for cell in cells.drop_null()[:10].to_pylist()]
-    return bool(texts) and all(may_count if text.isdecimal() else _is_name(text) for text in texts)
+    if _ID_ENDING.search(heading):
+        return texts
+    texts = [text for text in texts if text.lower() not in NO_VALUE]
+    return texts if texts and not any(map(_STATE.fullmatch, texts)) else None
 
 
-def _is_name(text: str) -> bool:
-    return _ADDRESS.fullmatch(text) is not None or not (_NUMBER.fullmatch(text) or _STATE.fullmatch(text))
+def _are_quantities(texts: Sequence[str]) -> bool:
+    """True if some cells are numbers, and all of those have the same unit. `1 North` and `2 South` are names."""
+    numbers = [_NUMBER.fullmatch(text) for text in texts if not _ADDRESS.fullmatch(text)]
+    return len({number["unit"] for number in numbers if number}) == 1
 
 
 class IdColumn:
     """How the cells of a column change from a row to the next one of the same series."""
 
-    def __init__(self, place: int) -> None:
+    def __init__(self, place: int, *, may_be_measured: bool) -> None:
         self.place = place
-        self.ids: set[str] = set()
+        self.may_be_measured = may_be_measured
+        """The cells are numbers, and nothing says that they are ids."""
+        self.ids: Counter[str] = Counter()
+        """The number of rows of each id."""
         self.changes = 0
         self.steps = np.zeros(2, np.int64)
         """How often the time goes forward and back where the id changes."""
@@ -85,7 +111,8 @@ class IdColumn:
         cells = rows.batch.columns[self.place].cast(pa.string()).fill_null("").dictionary_encode()
         codes = cells.indices.to_numpy()[rows.places[order]]
         keys, times = rows.keys[order], rows.times[order]
-        self.ids.update(cells.dictionary.filter(np.bincount(codes, minlength=len(cells.dictionary)) > 0).to_pylist())
+        used, counts = np.unique(codes, return_counts=True)
+        self.ids.update(dict(zip(cells.dictionary.take(used).to_pylist(), counts.tolist(), strict=True)))
         key, time, last_id = self._last or (-1, 0, "")
         self._last = keys[-1], times[-1], cells.dictionary[codes[-1]].as_py()
         is_change = np.diff(codes, prepend=cells.dictionary.index(last_id).as_py()) != 0
@@ -95,4 +122,12 @@ class IdColumn:
 
     def repeats(self, rows: int) -> bool:
         """True if the column has several ids, which have several rows each."""
-        return 1 < len(self.ids - {""}) <= min(rows // 2, _IDS_MAX - 1)
+        return 1 < len(self.ids.keys() - {""}) <= min(rows // 2, _IDS_MAX - 1)
+
+    def rotates(self, rows: int) -> bool:
+        """True if the id changes in most rows and all ids are about equally common, as when sensors are polled.
+
+        A measured value, such as a wind direction or a voltage, tends to stay, or has rare extremes.
+        """
+        counts = [count for name, count in self.ids.items() if name]
+        return self.changes >= _ROTATION_CHANGES_SHARE * rows and max(counts) <= 2 * min(counts)

@@ -7,18 +7,20 @@ from pathlib import Path
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices
-from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn, possible_ids
+from iotdb_cluster.apps.import_export.importer.id_columns import NARROW_COLUMNS_MAX, IdColumn, possible_ids
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
+from iotdb_cluster.apps.import_export.importer.joined_files import tables_of_parts
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, ImportOptions, Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.lines.fields import LineFields, Targets
 from iotdb_cluster.apps.import_export.importer.lines.line_file import LineFile, note_joined_policies
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LineSource
 from iotdb_cluster.apps.import_export.importer.lines.line_survey import LineSurvey
 from iotdb_cluster.apps.import_export.importer.mixed_sensors import (
-    NARROW_COLUMNS_MAX,
     check_ids,
+    check_results,
     check_tags,
     note_on_interleaved,
+    series_of_several_results,
 )
 from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
 from iotdb_cluster.apps.import_export.importer.parts import Progress, Source, all_parts
@@ -96,7 +98,7 @@ class _File:
     """The newest row comes first."""
     has_tags: bool
     """Its device columns are the measurement and the tags of InfluxDB."""
-    possible_ids: Sequence[int]
+    possible_ids: Mapping[int, bool]
 
 
 @dataclass(slots=True)
@@ -153,7 +155,7 @@ def open_import(
                         if own is not layout:
                             job.layouts.append(own)
                         planner.add(table, own, zone)
-            planner.finish(options, guessed_zone=None if is_zone_known else zone)
+            planner.finish(options, zone, is_zone_known=is_zone_known)
         except (ValueRefused, PathIllegal, MalformedInput) as error:
             error.message = printable(error.message)
             job.refusal = error
@@ -198,19 +200,23 @@ class _Planner:
         find_times(layout, table, sample, zone)
         has_choice = layout.device_columns is None and not layout.series_column
         candidates = find_devices(layout, sample, has_choice)
-        has_tags = layout.is_of_influxdb and bool(layout.device_columns) and (has_choice or layout.form == INFLUX)
+        has_measurement = bool(layout.device_columns) and not {"_measurement", "name"}.isdisjoint(layout.headings)
+        has_tags = layout.is_of_influxdb and has_measurement and (has_choice or layout.form == INFLUX)
         for each in candidates if layout.form != INFLUX else ():
             self._candidates.setdefault(each.names, each)
-        ids = possible_ids(layout, sample, table.declared) if has_choice else []
+        ids = possible_ids(layout, sample, table.declared) if has_choice else {}
         self._files.append(_File(table, layout, is_descending(layout, sample), has_tags, ids))
 
-    def finish(self, options: ImportOptions, guessed_zone: str | None) -> None:
+    def finish(self, options: ImportOptions, zone: str, *, is_zone_known: bool) -> None:
         """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
         if not self._job.layouts:
             return
         check_options(options, self._job.layouts)
         self._parse_lines(options)
         plan, suggestion = self._best_plan()
+        has_choice = options.device_columns is None and not options.series_column
+        if self._divide_joined_files(plan, options, zone) | (has_choice and self._keep_results_apart(plan)):
+            plan, suggestion = self._best_plan()
         self._show(plan)
         if plan.types.needs_check:
             # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
@@ -219,7 +225,7 @@ class _Planner:
         for survey in plan.surveys:
             check_times(survey, options)
             if survey.rows and survey.reader.times.is_local:
-                if survey.reader.layout.time_zone == guessed_zone:
+                if survey.reader.layout.time_zone == zone and not is_zone_known:
                     raise ValueRefused(
                         f"{survey.reader.layout.file}: has times without an offset, and the zone of this machine is "
                         "unknown. Pass their zone as --time-zone"
@@ -230,8 +236,8 @@ class _Planner:
             check_line_times(line_survey, options)
         self._job.units.check(plan.surveys, self._job.layouts)
         check_tag_keys(plan.surveys, self._paths)
-        has_choice = options.device_columns is None and not options.series_column and not options.form
-        check_tags(plan.surveys, is_guessed=has_choice)
+        check_results(plan.surveys)
+        check_tags(plan.surveys, self._job.layouts, is_guessed=has_choice and not options.form)
         check_words(plan.surveys, plan.types.existing)
         if not options.keep_last:
             check_repeats(plan.surveys, plan.repeats, suggestion)
@@ -241,6 +247,27 @@ class _Planner:
             self._job.layouts[-1].notes.append(printable(note))
         self._job.layouts[-1].notes += notes_on_repeats(plan.repeats, plan.format_time)
         self._job.plan = plan
+
+    def _divide_joined_files(self, plan: Plan, options: ImportOptions, zone: str) -> bool:
+        """Give the parts of a file that state their own zones their own tables. Returns whether there were any."""
+        files = []
+        for file, survey in zip(self._files, plan.surveys, strict=True):
+            parts = tables_of_parts(survey.reader, file.layout, options, zone)
+            files += [replace(file, table=table, layout=layout) for table, layout in parts] or [file]
+        self._files = files
+        return len(files) > len(plan.surveys)
+
+    def _keep_results_apart(self, plan: Plan) -> bool:
+        """Make the name of the result a tag in the files of Flux whose results would share a series.
+
+        Returns whether there were any.
+        """
+        shared = series_of_several_results(plan.surveys)
+        for layout in (file.layout for file in self._files if file.layout.file in shared and file.layout.result_column):
+            columns = [*(layout.device_columns or ()), layout.result_column]
+            layout.device_columns = sorted(columns, key=lambda name: (name != "_measurement", name))
+            layout.skip_columns = [name for name in layout.skip_columns if name != layout.result_column]
+        return bool(shared)
 
     def _parse_lines(self, options: ImportOptions) -> None:
         for file in self._line_files:
@@ -280,7 +307,9 @@ class _Planner:
         plan = self._plan(self._readers(likely))
         if not likely or plan.has_several_devices:
             return plan
-        self._files[0].layout.notes.append(f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'")
+        note = f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'"
+        if note not in self._files[0].layout.notes:
+            self._files[0].layout.notes.append(note)
         return self._plan(self._readers(()))
 
     def _readers(self, devices: Sequence[str]) -> list[Reader]:
@@ -339,7 +368,8 @@ class _Planner:
 
 def _survey_of(reader: Reader, file: _File) -> ImportProfile:
     measured = {column.place for column in reader.columns.measured}
-    return ImportProfile(reader, [IdColumn(place) for place in file.possible_ids if place in measured])
+    ids = [IdColumn(at, may_be_measured=is_number) for at, is_number in file.possible_ids.items() if at in measured]
+    return ImportProfile(reader, ids)
 
 
 def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from iotdb_cluster.apps.import_export.importer.collector_paths import CollectorPaths
 from iotdb_cluster.apps.import_export.importer.columns import Columns, tags_in
-from iotdb_cluster.apps.import_export.importer.layout import INFLUX, PLAIN, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.layout import INFLUX, PLAIN, Layout, listed, printable, shown
 from iotdb_cluster.apps.line_protocol.parser import Head
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ValueRefused
@@ -28,12 +28,21 @@ class InfluxTags:
         """Find the path that the gateway gives to the row with these cells in its device columns."""
         return self._paths.devices_of(columns.prefix, _head_of(layout, columns, cells))[0]
 
-    def take(self, layout: Layout, columns: Columns, cells: Sequence[str], device: str) -> None:
-        """Note the keys of a device. Raises `ValueRefused` if its path stands for other tags."""
+    def take(self, layout: Layout, columns: Columns, cells: Sequence[str], device: str) -> str:
+        """Note the keys of a device. Raises `ValueRefused` if its path stands for other tags.
+
+        Returns a note for the user if a collector would continue the device at another path, and otherwise "".
+        """
+        if columns.prefix in ("", ROOT):
+            return ""
         head = _head_of(layout, columns, cells)
-        if not head.tag_keys or columns.prefix in ("", ROOT):
-            return
         own = self.device_of(layout, columns, cells)
+        if not head.tag_keys:
+            note = (
+                f"'{shown(head.measurement)}' is stored as {path_text(device)}, but a collector writes it to "
+                f"{path_text(own)}. For the paths of a collector, pass --form '{INFLUX}'"
+            )
+            return printable(note) if own != device else ""
         path = f"{columns.prefix}.{node_of(head.measurement)}"
         if own != device:
             tags = ",".join(map("=".join, zip(head.tag_keys, head.tag_values, strict=True)))
@@ -45,6 +54,7 @@ class InfluxTags:
             )
         if "," not in head.measurement:
             self._owners[path, len(head.tag_keys)] = self._paths.propose(columns.prefix, path, head.tag_keys)
+        return ""
 
     def store(self, session: Session) -> None:
         """Claim the keys before any row is written. Raises `ValueRefused` if a collector has claimed others since."""

@@ -116,6 +116,10 @@ class Layout(ImportOptions):
     """The cells of the row of units, by the position of their column."""
     is_of_influxdb: bool = False
     """The table is CSV of InfluxDB, so its rows have a measurement and tags."""
+    group_key: Sequence[str] = ()
+    """The columns of strings that the annotation `#group` of Flux marks. Their values tell the series apart."""
+    result_column: str = ""
+    """The column that names the Flux result of each row. Different results must not share a series."""
     has_only_clock: bool = False
     """The time column has times of day, and `start_time` has the date of the first one."""
     emptied_lines: int = 0

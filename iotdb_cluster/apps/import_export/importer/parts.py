@@ -52,6 +52,9 @@ class SourcePart(Protocol):
     def points(self, wanted: TimeFilter | None = None) -> Points:
         """List the points, or those at some times. Those of one series are in file order."""
 
+    def are_rounded(self) -> Mask:
+        """True for each of the `points` whose value lacks digits that the file has."""
+
     def write(self, session: Session, on_bad: BadRow) -> Written: ...
 
 

@@ -1,8 +1,10 @@
 """Reads the rows of a table as its layout says: their times, their devices, and their values."""
 
+from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -26,6 +28,7 @@ from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.influx_tags import InfluxTags
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, IOTDB, STORED_AS, TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
+from iotdb_cluster.apps.import_export.importer.sources.later_parts import LaterParts
 from iotdb_cluster.apps.import_export.importer.sources.other_lines import OtherLines, TextTable
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
@@ -49,8 +52,12 @@ class Values:
     """The values of one type in a column. Rows of series with another type are null."""
 
     column: ValueColumn
-    type_name: str
+    reading: Reading
     array: pa.Array
+
+    @property
+    def type_name(self) -> str:
+        return self.reading.type_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +109,8 @@ class Reader:
         self.times = time_reader(layout, zone_of(layout.time_zone), precision, is_descending=is_descending)
         self.fates: Fates = Counter()
         """What has become of the lines in the last whole pass."""
+        self.later_parts: LaterParts | None = None
+        """The parts that the latest pass has found so far. Only a text file that is not from InfluxDB has parts."""
         self._key_places: dict[Key, int] = {}
         self._named: dict[str, int] = {}
         """By the cells that name a device: the position of its key."""
@@ -119,13 +128,17 @@ class Reader:
         header = self.table.header if isinstance(self.table, TextTable) else None
         fates = Counter(header.fates if header else ())
         other_lines = OtherLines(header, self.layout) if header else None
+        parts = LaterParts(header, self.layout.separator) if header and not self.layout.is_of_influxdb else None
+        self.later_parts = parts
         unread: list[tuple[int, Sequence[str], str]] = []
 
-        def judge_unread() -> None:
+        def judge_unread(good_rows_above: Callable[[int], int]) -> None:
             # In file order, another header is noticed before the rows that it makes unreadable.
             for number, cells, reason in sorted(unread, key=lambda record: record[0]):
                 fate = other_lines.fate_of(number, cells) if other_lines else self._fate_without_header(cells)
                 fates[fate] += 1
+                if parts:
+                    parts.take(number, cells, fate, fates[Fate.STORED] + good_rows_above(number))
                 if fate is Fate.REFUSED:
                     (on_bad or self._refuse)(number, cells, reason)
             unread.clear()
@@ -143,15 +156,17 @@ class Reader:
                 faults = dict.fromkeys(np.flatnonzero(mask_of(filled)).tolist(), advice) | faults
             values = [each for column in self.readings for each in self._values(column, batch, keys, faults)]
             unread.extend((*batch.record(row), reason) for row, reason in faults.items())
-            judge_unread()
+            judge_unread(partial(_good_rows_above, batch, sorted(faults)))
             fates.update(batch.fates)
             fates[Fate.STORED] += len(times) - len(faults)
             rows = Rows(batch, np.arange(len(times)), times, keys, values)
             if len(faults) < len(times):
                 yield rows.take(np.delete(rows.places, list(faults))) if faults else rows
-        judge_unread()
+        judge_unread(lambda line: 0)
         if other_lines:
-            other_lines.finish(fates.total())
+            other_lines.finish(fates)
+        if parts:
+            parts.finish(fates[Fate.STORED])
         self.fates = fates
 
     @staticmethod
@@ -232,7 +247,7 @@ class Reader:
                     problem = f"'{shown(_cell_text(cells, row))}' is not of type {reading.type_name}"
                     faults[row] = f"column '{shown(column.heading)}': {problem}{readings.remedies.get(keys[row], '')}"
             if array.null_count < len(array):
-                yield Values(column, reading.type_name, array)
+                yield Values(column, reading, array)
 
     def _converted(self, cells: pa.Array, reading: Reading) -> tuple[pa.Array, Mask]:
         stored, no_value = STORED_AS[reading.type_name], self.layout.no_value
@@ -271,6 +286,12 @@ class Reader:
             return from_digits(cells)
         cells = unquoted(cells) if self.layout.form == TOOL else unguarded(cells) if self.layout.guard else cells
         return cells, np.zeros(len(cells), np.bool_)
+
+
+def _good_rows_above(batch: Batch, bad_rows: Sequence[int], line: int) -> int:
+    """Count the rows of a batch that stand above a line, without the sorted `bad_rows`."""
+    rows = bisect_left(range(len(batch.columns[0])), line, key=lambda row: batch.record(row)[0])
+    return rows - bisect_left(bad_rows, rows)
 
 
 def are_no_dates(numbers: pa.Array) -> Mask:

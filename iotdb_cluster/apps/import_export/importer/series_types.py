@@ -115,11 +115,10 @@ class SeriesTypes:
                     reading = Reading(name, self._decimal(layout, column, found, kinds, shown_marks), has_unit)
                 # An annotation of InfluxDB only claims the type of its cells.
                 is_claimed = layout.is_of_influxdb and column.declared not in ("", "TEXT")
-                if (
-                    kinds
-                    and name
-                    and (is_claimed or not _holds(name, detected[key], is_declared=bool(column.declared)))
-                ):
+                # A FLOAT that the user has not asked for holds all numbers, but the values show whether it rounds any.
+                may_round = name == "FLOAT" != detected[key] and not given_type(survey, column, key)
+                is_certain = _holds(name, detected[key], is_declared=bool(column.declared))
+                if kinds and name and (is_claimed or may_round or not is_certain):
                     self.needs_check = True
                     remedies[key] = remedy
                 of_key.append(distinct.setdefault(reading, len(distinct)))
@@ -131,9 +130,6 @@ class SeriesTypes:
         given = given_type(survey, column, key)
         there = self.existing.get(series)
         if there is None:
-            wider = (
-                f"; --types '{shown(column.heading)}={own}' would hold all values" if own not in ("", "TEXT") else ""
-            )
             name = given or (self._detected.get(series, "") if kinds else "")
             if _is_narrower(given, common := self._given.get(series, given)):
                 name = common
@@ -142,7 +138,10 @@ class SeriesTypes:
                     f"column '{shown(column.heading)}': {path_text(series)} has decimals in another file, and DOUBLE "
                     f"would round its integers beyond 2^53; --types '{shown(column.heading)}=DOUBLE' accepts that"
                 )
-            return name, wider
+            option = f"--types '{shown(name_of(survey.reader.keys[key].measurement) or column.heading)}"
+            if name == own == "INT64":
+                return name, f"; {option}=TEXT' stores all digits as a string, and {option}=DOUBLE' rounds the number"
+            return name, f"; {option}={own}' would hold all values" if own not in ("", "TEXT", name) else ""
         advice = type_change(series, there, given or own)
         if kinds and given and STORED_AS[given] is not there and not _is_narrower(given, there.name):
             problem = (

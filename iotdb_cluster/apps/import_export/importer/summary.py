@@ -15,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.fates import account_of, with_exc
 from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
 from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
 from iotdb_cluster.apps.import_export.importer.reader import Reader
+from iotdb_cluster.apps.import_export.importer.rounding import note_on_rounded
 from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
@@ -44,6 +45,14 @@ def summarise(survey: ImportProfile) -> Layout:
             layout.decimal = ","
     layout.decimal = layout.decimal or "."
     layout.notes += zone_notes(layout)
+    if survey.rounded:
+        layout.notes.append(printable(note_on_rounded(survey.rounded, path_text(survey.rounded_series))))
+    if layout.start_time and reader.later_parts and reader.later_parts.other_start:
+        line, start = reader.later_parts.other_start
+        layout.notes.append(
+            f"the part in line {line} states the time '{start}', but --start-time applies to the whole file. If that "
+            f"part has a start of its own, import it separately with --skip-lines {line - 1}"
+        )
     layout.lines = with_excluded(reader.fates, layout.emptied_lines)
     layout.account = account_of(layout.lines, reader.table.unit, "to store")
     if reader.times.hours.is_guessed:
@@ -103,6 +112,11 @@ def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading 
         yield f"{because} {why}; --types '{name}=DOUBLE' makes numbers of it"
     if any(each and each.has_unit for each, _ in cases):
         yield f"the numbers of '{name}' are stored without their unit: {listed(found.units)}"
+    if found.escaped:
+        yield (
+            f"the backslashes in '{name}' are stored as they are, as in '{found.escaped}'. If the file is a dump in "
+            "the text format of PostgreSQL or MySQL, they are escapes; export the table as CSV instead"
+        )
     if (None, kind.MARK) in cases:
         yield f"a series of '{name}' has only marks for no value, such as n/a; --types '{name}=TEXT' stores them"
 

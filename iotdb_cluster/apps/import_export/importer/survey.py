@@ -1,5 +1,6 @@
 """One pass over a file that collects what the import must know before it writes."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -14,6 +15,7 @@ from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
 from iotdb_cluster.apps.import_export.importer.id_columns import IdColumn
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
+from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
 from iotdb_cluster.storage.columns.frames import Mask
 
 _USUAL = kind.NUMBERS | kind.BOOLEAN
@@ -38,6 +40,8 @@ class ColumnSurvey:
     """For each key, the number of its numbers and booleans, and that of its other strings."""
     unclear: str = ""
     """The first number that could have either decimal mark."""
+    escaped: str = ""
+    """The first string that looks as if a SQL dump had escaped it, in a file that has the nulls of such a dump."""
 
 
 @dataclass(slots=True)
@@ -54,6 +58,13 @@ class ImportProfile:
     """How often a row has another key than the row before."""
     steps: NDArray[np.int64] = field(default_factory=lambda: np.zeros(2, np.int64))
     """How often the time goes forward and back from a row to the next one with the same key."""
+    part_ranges: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """The earliest and the latest time of each part of the file, by the first line of the part."""
+    results: set[tuple[int, str]] = field(default_factory=set)
+    """Each key with the names of the Flux results that its rows belong to."""
+    rounded: int = 0
+    """The number of values that a FLOAT series rounds. They are counted only in a pass that converts the values."""
+    rounded_series: str = ""
     _before: tuple[int, int] | None = None
 
     def __post_init__(self) -> None:
@@ -65,6 +76,9 @@ class ImportProfile:
         return int(self.steps.min())
 
     def take(self, rows: Rows) -> None:
+        self._take_parts(rows)
+        self._take_results(rows)
+        self._take_rounded(rows)
         self.rows += len(rows.times)
         self.first, self.last = min(self.first, int(rows.times.min())), max(self.last, int(rows.times.max()))
         time, key = self._before or (rows.times[0], rows.keys[0])
@@ -87,6 +101,34 @@ class ImportProfile:
         self._cover_keys(self.columns[column])
         return list(self.columns[column].kinds.tolist())
 
+    def _take_parts(self, rows: Rows) -> None:
+        parts = self.reader.later_parts
+        if parts is None:
+            return
+        first = bisect_right(parts.first_rows, self.rows)
+        end = bisect_left(parts.first_rows, self.rows + len(rows.times))
+        lines = [parts.first_lines[first - 1] if first else self.reader.layout.data_line, *parts.first_lines[first:end]]
+        pieces = np.split(rows.times, [row - self.rows for row in parts.first_rows[first:end]])
+        for line, times in zip(lines, pieces, strict=True):
+            earliest, latest = self.part_ranges.get(line, (times[0], times[0]))
+            self.part_ranges[line] = int(times.min(initial=earliest)), int(times.max(initial=latest))
+
+    def _take_results(self, rows: Rows) -> None:
+        layout = self.reader.layout
+        if layout.result_column:
+            cells = rows.batch.columns[layout.headings.index(layout.result_column)].take(rows.places)
+            names = cells.cast(pa.string()).fill_null("").dictionary_encode()
+            count = len(names.dictionary)
+            keys, codes = np.divmod(np.unique(rows.keys * count + names.indices.to_numpy()), count)
+            self.results.update(zip(keys.tolist(), names.dictionary.take(codes).to_pylist(), strict=True))
+
+    def _take_rounded(self, rows: Rows) -> None:
+        for values in rows.values:
+            if values.type_name == "FLOAT" and (is_rounded := are_rounded_cells(self.reader, rows, values)).any():
+                key = rows.keys[mask_of(values.array.is_valid())][is_rounded.argmax()]
+                self.rounded += int(is_rounded.sum())
+                self.rounded_series = self.rounded_series or values.column.series_of(self.reader.keys[key])
+
     def _cover_keys(self, found: ColumnSurvey) -> None:
         if missing := len(self.reader.keys) - len(found.kinds):
             found.kinds = np.pad(found.kinds, (0, missing))
@@ -97,6 +139,9 @@ class ImportProfile:
         self, rows: Rows, keys: NDArray[np.intp], row_counts: NDArray[np.intp], column: ValueColumn, found: ColumnSurvey
     ) -> None:
         cells, before = rows.cells(column), found.kinds.copy()
+        if "\\N" in self.reader.layout.no_value and cells.type == pa.string() and not found.escaped:
+            escaped = cells.filter(pc.match_substring_regex(cells, r"\\[\\bfnrtv]"))
+            found.escaped = shown(escaped[0].as_py()) if len(escaped) else ""
         if column.declared and not (cells.type == pa.string() and column.declared == "TEXT"):
             found.kinds[rows.keys[mask_of(cells.is_valid())]] = kind.TEXT
             return

@@ -13,11 +13,13 @@ from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps
 from iotdb_cluster.apps.import_export.importer.parts import TimeFilter, Written
 from iotdb_cluster.apps.import_export.importer.points import OF_TABLE, POINT, Names, Points, no_points
 from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, Values
+from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_cells
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.client.tables.collisions import fingerprints
 from iotdb_cluster.errors import RowsRefused, StatusCode
+from iotdb_cluster.storage.columns.frames import Mask
 
 TIME, DEVICE = "\0time", "\0device"
 """Names of columns in a table for the cluster. No series can have them."""
@@ -73,6 +75,10 @@ class TablePart:
             points["type"] = STORED_AS[values.type_name]
             columns.append(points)
         return np.concatenate(columns)
+
+    def are_rounded(self) -> Mask:
+        masks = [are_rounded_cells(self.reader, self.rows, values) for values in self.rows.values]
+        return np.concatenate([np.zeros(0, np.bool_), *masks])
 
     def write(self, session: Session, on_bad: BadRow) -> Written:
         """Write the rows. Only a time to live may refuse some; any other error is raised."""

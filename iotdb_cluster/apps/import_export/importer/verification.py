@@ -24,7 +24,9 @@ from iotdb_cluster.types.ttl_rules import expired_for
 
 BATCH_POINTS = 250_000
 EXAMPLES_MAX = 5
-"""So many missing points are shown, and as many different ones."""
+"""So many missing points are shown, and as many different and rounded ones."""
+_ROUNDED = MISSING - 1
+"""Replaces the stored type of a point whose stored value is the rounded number of the file."""
 
 
 @dataclass(slots=True)
@@ -34,6 +36,8 @@ class Verdict:
     equal: int = 0
     missing: int = 0
     different: int = 0
+    rounded: int = 0
+    """The cluster has what an import would write, but the type of the series has cost these values digits."""
     expired: int = 0
     """The cluster lacks these, too, but they are older than its time to live."""
     examples: list[str] = field(default_factory=list)
@@ -61,30 +65,38 @@ class _Comparison:
 
     def _pairs_that_may_repeat(self) -> Iterator[Points]:
         """Read all points back. Those that no later row can replace are counted at once."""
-        for points in self._batches():
+        for points, is_rounded in self._batches():
             pairs = read_back(self._session, points, self._plan.names)
+            if is_rounded.any():
+                pairs["stored_type"][is_rounded & are_equal(pairs)] = _ROUNDED
             may_repeat = self._plan.overlaps.are_marked(pairs["time"]) & bool(self._plan.repeats.points)
             self._count(pairs.compress(~may_repeat))
             yield pairs.compress(may_repeat)
 
-    def _batches(self) -> Iterator[Points]:
-        waiting = [no_points()]
+    def _batches(self) -> Iterator[tuple[Points, Mask]]:
+        """Yield the points of the files, with a mask of those whose values the import rounds."""
+        waiting, masks = [no_points()], [np.zeros(0, np.bool_)]
         rows = points = compared = 0
         for part, done, total in all_parts(self._plan.sources, self._verdict.bad):
             waiting.append(part.points())
+            masks.append(part.are_rounded())
             rows += part.row_count
             points += len(waiting[-1])
             if points - compared >= BATCH_POINTS:
-                yield np.concatenate(waiting)
-                waiting = [no_points()]
+                yield np.concatenate(waiting), np.concatenate(masks)
+                del waiting[1:], masks[1:]
                 compared = points
             self._on_progress(Progress(done, total, rows, points))
-        yield np.concatenate(waiting)
+        yield np.concatenate(waiting), np.concatenate(masks)
 
     def _count(self, pairs: Points) -> None:
         verdict = self._verdict
-        unequal = pairs.compress(~are_equal(pairs))
-        verdict.equal += len(pairs) - len(unequal)
+        is_rounded = pairs["stored_type"] == _ROUNDED
+        rounded = pairs.compress(is_rounded)
+        verdict.examples += map(self._example_of, rounded[: max(0, EXAMPLES_MAX - verdict.rounded)])
+        verdict.rounded += len(rounded)
+        unequal = pairs.compress(~are_equal(pairs) & ~is_rounded)
+        verdict.equal += len(pairs) - len(unequal) - len(rounded)
         if not len(unequal):
             return
         different = unequal.compress(unequal["stored_type"] != MISSING)
@@ -121,5 +133,7 @@ class _Comparison:
         if DataType.TEXT in (pair["type"], pair["stored_type"]):
             return f"{where}: the cluster has another string"
         own = value_text(pair["value"], DataType(pair["type"]))
+        if pair["stored_type"] == _ROUNDED:
+            return f"{where}: rounded to {own} in the cluster"
         stored = value_text(pair["stored"], DataType(pair["stored_type"]))
         return f"{where}: {own} in the file, {stored} in the cluster"

@@ -215,6 +215,13 @@ def values_of(texts: pa.Array, arrow: pa.DataType, reading: Reading, no_value: S
     return nan_as_gaps(values), bad
 
 
+def plain_numbers(texts: pa.Array, reading: Reading) -> pa.Array:
+    """Rewrite strings that are all numbers with a decimal point, and without units and thousands separators."""
+    if reading.decimal == "." and cast_or_none(texts, pa.float64()) is not None:
+        return texts
+    return _plain(texts, kinds_of(texts, (), []), reading.decimal)
+
+
 def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:
     """Write numbers as Arrow reads them."""
     found = int(np.bitwise_or.reduce(kinds))

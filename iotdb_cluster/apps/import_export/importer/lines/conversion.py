@@ -12,6 +12,7 @@ from iotdb_cluster.apps.import_export.importer.layout import STORED_AS
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES, Targets
 from iotdb_cluster.apps.import_export.importer.lines.parsed import Cells
 from iotdb_cluster.apps.import_export.importer.reader import are_no_dates
+from iotdb_cluster.apps.import_export.importer.rounding import are_rounded_by_float
 from iotdb_cluster.apps.import_export.importer.series_types import type_change
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.client.tables.collisions import fingerprints
@@ -34,7 +35,9 @@ def with_types_of_series(cells: Cells, targets: Targets, precision: Precision) -
     if not len(changed) and not is_timestamp.any():
         return cells
     numbers = cells.numbers.copy()
-    numbers[is_timestamp] //= 10**9 // precision.per_second
+    unit_ns = 10**9 // precision.per_second
+    is_rounded = is_timestamp & (numbers % unit_ns != 0)
+    numbers[is_timestamp] //= unit_ns
     texts = list(cells.texts)
     fits = np.ones(len(numbers), np.bool_)
     is_given = targets.is_given[cells.fields]
@@ -42,8 +45,9 @@ def with_types_of_series(cells: Cells, targets: Targets, precision: Precision) -
     for case in np.unique(cases):
         places = changed[cases == case]
         own, wanted = TYPE_NAMES[own_types[places[0]]], TYPE_NAMES[types[places[0]]]
-        values = _values_of(numbers[places], STORED_AS[own], texts)
-        values, fits[places] = _converted(values, STORED_AS[own], STORED_AS[wanted], is_given=is_given[places[0]])
+        before = _values_of(numbers[places], STORED_AS[own], texts)
+        values, fits[places] = _converted(before, STORED_AS[own], STORED_AS[wanted], is_given=is_given[places[0]])
+        is_rounded[places] |= _lose_digits(before, STORED_AS[own], STORED_AS[wanted])
         if wanted == "DATE":
             fits[places] &= ~are_no_dates(pa.array(values))
         if values.dtype.hasobject:
@@ -51,7 +55,19 @@ def with_types_of_series(cells: Cells, targets: Targets, precision: Precision) -
             texts.extend(values)
         else:
             numbers[places] = fingerprints(values)
-    return replace(cells, numbers=numbers, texts=texts, refused=_refusals(cells, ~fits, targets)).where(fits)
+    refused = _refusals(cells, ~fits, targets)
+    return replace(cells, numbers=numbers, texts=texts, refused=refused, is_rounded=is_rounded).where(fits)
+
+
+def _lose_digits(values: NDArray[Any], own: DataType, wanted: DataType) -> Mask:
+    """True for each value that the wanted type rounds."""
+    is_rounded = np.zeros(len(values), np.bool_)
+    if own is DataType.INT64 and wanted in DECIMALS:
+        is_rounded = are_rounded(Column(values))
+    if wanted is DataType.FLOAT:
+        doubles = _converted(values, own, DataType.DOUBLE, is_given=True)[0]
+        is_rounded |= are_rounded_by_float(doubles)
+    return is_rounded
 
 
 def _values_of(numbers: NDArray[np.int64], data_type: DataType, texts: list[bytes]) -> NDArray[Any]:

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_permitted
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.paths import name_of
@@ -92,6 +92,9 @@ class LinePart:
         is_text = points["type"] == DataType.TEXT
         points["value"][is_text] = [hash(cells.texts[place]) for place in cells.numbers[is_text].tolist()]
         return points
+
+    def are_rounded(self) -> Mask:
+        return np.zeros(len(self.times), np.bool_) if self.cells.is_rounded is None else self.cells.is_rounded
 
     def write(self, session: Session, on_bad: BadRow) -> Written:
         """Write as the gateway does: what the cluster refuses of a line does not hold up the rest."""

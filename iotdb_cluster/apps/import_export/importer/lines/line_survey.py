@@ -11,6 +11,7 @@ from iotdb_cluster.apps.import_export.importer.layout import Layout, printable
 from iotdb_cluster.apps.import_export.importer.lines.fields import TYPE_NAMES
 from iotdb_cluster.apps.import_export.importer.lines.line_parts import LinePart, LineSource
 from iotdb_cluster.apps.import_export.importer.points import value_text
+from iotdb_cluster.apps.import_export.importer.rounding import note_on_rounded
 from iotdb_cluster.apps.import_export.importer.summary import NOTE_ON_1970, PREVIEW_CHARACTERS, PREVIEW_ROWS
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.sql.names import path_text
@@ -28,6 +29,9 @@ class LineSurvey:
         self._fates = Counter(source.file.fates)
         self._used_fields = np.zeros(0, np.int64)
         self._first_refusal = ""
+        self._rounded = 0
+        """The number of values that a FLOAT series rounds."""
+        self._rounded_series = ""
         self._first_rows: list[tuple[str, str, dict[str, str]]] = []
         """The time, the head and the fields of each, as strings."""
 
@@ -43,6 +47,12 @@ class LineSurvey:
         self._fates.update({Fate.REFUSED: len(cells.refused), Fate.EXCLUDED: part.excluded})
         if cells.refused and not self._first_refusal:
             self._first_refusal = "line {}: {}".format(*min(cells.refused.items()))
+        if cells.is_rounded is not None:
+            targets = self.source.targets
+            fields = cells.fields[cells.is_rounded & (targets.data_types[cells.fields] == DataType.FLOAT)]
+            self._rounded += len(fields)
+            if len(fields) and not self._rounded_series:
+                self._rounded_series = targets.fields[fields[0]].series
         if wanted := PREVIEW_ROWS - len(self._first_rows):
             self._first_rows += [self._shown_row(part, start) for start in cells.line_starts[:wanted].tolist()]
 
@@ -67,6 +77,8 @@ class LineSurvey:
 
     def _notes(self) -> list[str]:
         notes = [f"the first refusal is in {self._first_refusal}"] if self._first_refusal else []
+        if self._rounded:
+            notes.append(note_on_rounded(self._rounded, path_text(self._rounded_series)))
         units = self.source.file.times.guessed_units_ns
         if len(units) > 1:
             notes.append("the timestamps are read in several units, by their size; --time-format gives them all one")

@@ -51,6 +51,8 @@ class Cells:
     texts: Sequence[bytes]
     refused: dict[int, str]
     """Why a line, or a field of it, cannot be stored, by line number."""
+    is_rounded: Mask | None = None
+    """Whether the conversion to the type of its series has cost a value digits. None if nothing was converted."""
 
     def where(self, is_kept: Mask) -> "Cells":
         if is_kept.all():
@@ -61,6 +63,7 @@ class Cells:
             times=self.times[is_kept],
             fields=self.fields[is_kept],
             numbers=self.numbers[is_kept],
+            is_rounded=None if self.is_rounded is None else self.is_rounded[is_kept],
         )
 
     @property

@@ -19,7 +19,9 @@ _STATEMENT = re.compile(
 )
 """The lines that InfluxDB's export puts between the points."""
 _EXPORT_TITLE = b"# INFLUXDB EXPORT"
-_BEGINNING = re.compile(rb'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|[-+.\dtTfF][\w.+-]*(?:,|\s|$))')
+_BEGINNING = re.compile(
+    rb'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|(?:[-+.\dtTfF]|(?i:nan|inf))[\w.+-]*(?:,|\s|$))'
+)
 _KEY = rb"(?:[^,= \n\\]++|\\[,= ]?+)++="
 _OPEN_STRING = rb'"(?:[^"\\]++|\\.)*+'
 _FIELD = rb'%b(?:%b"|[^",= \r\n]++)' % (_KEY, _OPEN_STRING)

@@ -5,7 +5,10 @@ import csv
 import io
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from copy import copy
+from dataclasses import replace
 from functools import cache
+from itertools import islice
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, NamedTuple
 
@@ -69,6 +72,24 @@ class CsvTable:
         self._has_quotes = layout.has_quotes
         self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
 
+    def divided(self, lines: Sequence[int]) -> list["CsvTable"]:
+        """Divide a table of one section before each of these lines. All resulting tables have the same columns."""
+        (whole,) = self._sections
+        starts = [whole.start]
+        with self._path.open("rb") as file:
+            file.seek(whole.start)
+            sizes = map(len, iter(lambda: file.readline(RECORD_MAX_BYTES), b""))
+            for before, line in zip([whole.first_line, *lines], lines, strict=False):
+                starts.append(starts[-1] + sum(islice(sizes, line - before)))
+        tables: list[CsvTable] = []
+        for section in map(Section, starts, [*starts[1:], whole.end], [whole.first_line, *lines]):
+            table = copy(self)
+            table._sections, table.size = [section], section.end - section.start
+            # Only the first table counts the lines above the first row.
+            table.header = replace(self._header, fates=Counter()) if tables else self.header
+            tables.append(table)
+        return tables
+
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
         before_bytes = 0
         with self._path.open("rb") as file:
@@ -96,8 +117,9 @@ class CsvTable:
             line += line_count(piece)
 
     def _batch(self, piece: bytes, line: int, done: int, on_bad: BadRow) -> Batch:
-        records = cache(lambda: list(self._records(piece, line, ignore_row)))
         columns = self._regular_columns(piece)
+        good: list[tuple[int, list[str]]] = []
+        records = cache(lambda: good or list(self._records(piece, line, ignore_row)))
         bad: list[Sequence[str]] = []
 
         def report(number: int, cells: Sequence[str], reason: str) -> None:
@@ -105,13 +127,15 @@ class CsvTable:
             on_bad(number, cells, reason)
 
         if columns is None:
-            good = [cells for _, cells in self._records(piece, line, report)]
-            columns = [pa.array([row[at] or None for row in good], pa.string()) for at in range(len(self._headings))]
+            good += self._records(piece, line, report)
+            columns = [pa.array([row[at] or None for _, row in good], pa.string()) for at in range(len(self._headings))]
         fates = _lines_without_record(piece, columns, bad)
         if self.unit != "line":
             del fates[Fate.CONTINUED]
         if self._header.is_padded:
             columns = [pc.if_else(pc.equal(each, ""), None, each) for each in map(pc.utf8_trim_whitespace, columns)]
+        for place, default in self._header.defaults.items():
+            columns[place] = columns[place].fill_null(default)
         return Batch(columns, done, lambda row: records()[row], fates)
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:

@@ -58,6 +58,8 @@ class Header:
     """The column in which the rows have a date, or else a number."""
     descriptions: Sequence[Sequence[str]] = ()
     """The lines between the headings and the data, which have units, types or serial numbers."""
+    defaults: Mapping[int, str] = field(default_factory=dict)
+    """The values that the file gives to the empty cells of some columns, by position."""
     is_too_wide: bool = False
     """The separator gives a line more than `COLUMNS_MAX` cells, so nothing was looked for."""
 
@@ -157,6 +159,11 @@ def time_above(lines: Sequence[str]) -> str:
             clock = _TIME_OF_DAY.search("".join([lines[at][date.end() :], *lines[at + 1 : at + 2]]))
             return shown(f"{date[0]} {clock[0]}") if clock else ""
     return ""
+
+
+def is_zone_label(cell: str) -> bool:
+    """True for a cell such as `Timezone` or `# Time zone: UTC`."""
+    return _ZONE_LABEL.fullmatch(cell) is not None
 
 
 def zone_above(lines: Sequence[str]) -> str:

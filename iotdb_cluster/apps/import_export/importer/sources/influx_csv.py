@@ -5,7 +5,9 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import chain, pairwise
 from pathlib import Path
+from typing import NamedTuple
 
 from iotdb_cluster.apps.import_export.importer.fates import Fate
 from iotdb_cluster.apps.import_export.importer.layout import INFLUX, Layout
@@ -21,20 +23,41 @@ _HEADER_LINE = re.compile(rb"\n((?:#(?:group|datatype|default),|,?result,table,|
 _TYPES = {"double": "DOUBLE", "long": "INT64", "unsignedLong": "INT64", "boolean": "BOOLEAN", "string": "TEXT"}
 
 
+class Annotations(NamedTuple):
+    """What the lines `#datatype`, `#group` and `#default` above a header of Flux declare, by the columns' positions."""
+
+    types: dict[int, str]
+    group_key: list[int]
+    """The columns of strings that have one value in each series."""
+    defaults: dict[int, str]
+    """The values of empty cells."""
+
+    @classmethod
+    def of(cls, lines: Sequence[str], separator: str, width: int) -> "Annotations":
+        """Read the annotations among the lines above a header of `width` columns."""
+
+        def cells_of(name: str) -> dict[int, str]:
+            line = next((line for line in lines if line.startswith(name)), "").removeprefix(name)
+            cells = next(csv.reader([line], delimiter=separator), [])[:width]
+            return {place: cell.strip() for place, cell in enumerate(cells) if cell.strip()}
+
+        names = cells_of("#datatype")
+        grouped = [place for place, cell in cells_of("#group").items() if cell == "true"]
+        return cls(
+            {place: _TYPES[name] for place, name in names.items() if name in _TYPES},
+            [place for place in grouped if names.get(place, "string") == "string"],
+            # The first column holds the name of the annotation, and has no default.
+            {place: cell for place, cell in cells_of("#default").items() if place and _is_utf_8(cell)},
+        )
+
+
 @dataclass(slots=True)
 class InfluxTable:
-    """All rows of a file that have the same names and types."""
+    """All rows of a file that have the same names and annotations."""
 
     header: Header
-    declared: dict[int, str]
+    annotations: Annotations
     sections: list[Section] = field(default_factory=list)
-
-
-def declared_types(lines: Sequence[str], separator: str) -> dict[int, str]:
-    """Read the types of the columns from the annotation `#datatype` among some lines."""
-    annotation = next((line for line in lines if line.startswith("#datatype")), "")
-    names = [name.strip() for name in annotation.removeprefix("#datatype").split(separator)]
-    return {place: _TYPES[name] for place, name in enumerate(names) if name in _TYPES}
 
 
 def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[InfluxTable]:
@@ -43,11 +66,15 @@ def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[Influ
     if layout.form not in ("", INFLUX) or is_described or not _begins_with_header(head):
         return []
     size = path.stat().st_size
-    tables: dict[tuple[str, str], InfluxTable] = {}
+    tables: dict[tuple[str, ...], InfluxTable] = {}
     current: InfluxTable | None = None
-    for start, end, names_line, lines in _headers(path):
-        declared = declared_types(lines, ",")
-        key = lines[-1], repr(declared)
+    current_names = ""
+    for (start, end, names_line, lines), (next_start, *_) in pairwise(chain(_headers(path), [(size, size, 0, [])])):
+        # Flux writes the group key of an empty table into `#default`, so each empty window would be a table of its own.
+        if next_start - end <= len(b"\r\n") and lines[-1] == current_names:
+            continue
+        current_names = lines[-1]
+        key = tuple(reversed(lines))
         if key not in tables:
             headings = next(csv.reader([lines[-1]]))
             if len(tables) == TABLES_MAX or len(headings) > COLUMNS_MAX:
@@ -56,7 +83,9 @@ def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[Influ
                     "fewer measurements"
                 )
             blank = Counter({Fate.BLANK: 0 if tables else names_line - len(lines)})
-            tables[key] = InfluxTable(Header(",", names_line, headings, names_line + 1, fates=blank), declared)
+            annotations = Annotations.of(lines, ",", len(headings))
+            header = Header(",", names_line, headings, names_line + 1, fates=blank, defaults=annotations.defaults)
+            tables[key] = InfluxTable(header, annotations)
         if tables[key] is current:
             continue  # The table skips its own header, as it does that of a logger.
         if current is not None:
@@ -67,6 +96,10 @@ def influx_tables(path: Path, head: Sequence[str], layout: Layout) -> list[Influ
     # Any program may write the headings `name,time`.
     is_unmarked = len(tables) == 1 and next(iter(tables))[0].startswith("name,time,")
     return [] if is_unmarked and layout.form != INFLUX else list(tables.values())
+
+
+def _is_utf_8(text: str) -> bool:
+    return text.encode(errors="replace").decode() == text
 
 
 def _begins_with_header(head: Sequence[str]) -> bool:

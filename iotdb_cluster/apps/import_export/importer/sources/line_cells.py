@@ -18,6 +18,11 @@ NUMBER = re.compile(r"[-+]?[.,]?\d[\d.,]*(?:[eE][-+]?\d+)?")
 DATA = re.compile(r"^[-+]?[.,]?\d|[ T]\d\d?:\d\d")
 COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
 """Error values of spreadsheets begin with `#`, too."""
+TIMESTAMP = re.compile(
+    r"(?<![\d.])(?:\d{1,4}[-./](?:\d\d?|[A-Za-z]{3})[-./]\d{1,4}[ T_]\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?"
+    r"|[12]\d{9}(?:\d{3}){0,3}(?!\d))"
+)
+"""A date with a time of day, or a number since 1970, anywhere in a text."""
 SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
 _HEADING_CHARACTERS_MAX = 40
 """A longer cell that mentions the time is a sentence."""

@@ -19,7 +19,7 @@ from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
 from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
-from iotdb_cluster.apps.import_export.importer.sources.influx_csv import InfluxTable, declared_types, influx_tables
+from iotdb_cluster.apps.import_export.importer.sources.influx_csv import Annotations, InfluxTable, influx_tables
 from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.apps.import_export.importer.sources.published_table import PublishedTable, is_published
@@ -87,8 +87,8 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         header = Header(",", 1, header.headings, 2, has_comments=False)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
     lines_above = head[: (header.line or header.data_line) - 1]
-    if reads_annotations:
-        declared = declared_types(lines_above, header.separator)
+    annotations = Annotations.of(lines_above if reads_annotations else (), header.separator, len(header.headings))
+    header = replace(header, defaults=annotations.defaults)
     layout.time_above = time_above(lines_above)
     layout.zone_above = zone_above(lines_above)
     layout.zone_mentions = mentions_in(lines_above)
@@ -101,6 +101,9 @@ def open_tables(source: Input, layout: Layout, spool: Spool) -> list[tuple[Table
         header = replace(header, separator="\t", is_padded=False)
     headings = _checked_headings(header, layout)
     _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
+    if reads_annotations:
+        declared = annotations.types
+        _apply_annotations(layout, annotations)
     rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
     if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
         layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
@@ -137,7 +140,17 @@ def _influx_table(path: Path, table: InfluxTable, layout: Layout) -> Table:
     layout.guard = False
     _name_columns(layout, _checked_headings(header, layout).to_pylist())
     layout.time_columns = layout.time_columns or [name for name in ("_time", "time") if name in layout.headings][:1]
-    return CsvTable(path, header, layout, table.declared, "line", table.sections)
+    _apply_annotations(layout, table.annotations)
+    return CsvTable(path, header, layout, table.annotations.types, "line", table.sections)
+
+
+def _apply_annotations(layout: Layout, annotations: Annotations) -> None:
+    """Name the columns that tell the series of a Flux query apart, unless the user leaves them out."""
+    skipped = {*layout.skip_columns}
+    kept = {name for at, name in enumerate(layout.headings) if skipped.isdisjoint([name, f"{at + 1}", f"#{at + 1}"])}
+    layout.group_key = [layout.headings[place] for place in annotations.group_key if layout.headings[place] in kept]
+    if {"result", "table", "_time"} <= set(layout.headings) and "result" in kept:
+        layout.result_column = "result"
 
 
 def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings: bool) -> Table:

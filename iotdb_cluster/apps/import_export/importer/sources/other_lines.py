@@ -4,24 +4,30 @@ Such a header is never a bad row. If it were set aside, the rows below it would 
 """
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
 from iotdb_cluster.apps.import_export.importer.cells.values import NO_VALUE
-from iotdb_cluster.apps.import_export.importer.fates import Fate
+from iotdb_cluster.apps.import_export.importer.fates import Fate, Fates
 from iotdb_cluster.apps.import_export.importer.layout import Layout, quoted, shown
-from iotdb_cluster.apps.import_export.importer.sources.header import Header
+from iotdb_cluster.apps.import_export.importer.sources.header import Header, is_zone_label
 from iotdb_cluster.apps.import_export.importer.sources.line_cells import (
     COMMENT,
     DATA,
     DATE,
     SEPARATED_NUMBER,
     SEPARATORS,
+    TIMESTAMP,
     data_count,
     mentions_time,
     trimmed,
 )
 from iotdb_cluster.errors import ValueRefused
+
+_ONLY_WORDS = re.compile(r"(?:[^\d=]|=\s)*")
+_END_OF_TIMESTAMP = re.compile(r"(?: ?[AP]M)?(?: ?(?:Z|[A-Z]{3,4}))?(?:[-+][\d:]+)?\W*")
+_TITLE_MAX_CHARACTERS = 2_000
 
 
 @runtime_checkable
@@ -47,6 +53,12 @@ class OtherLines:
         """The line in which the names came last."""
         self._doubtful: tuple[int, Sequence[str]] | None = None
         """A repeated line of the preamble that looks like names. The real names must follow it."""
+        self._first_title: tuple[int, str] | None = None
+        """The first line below the header that was skipped although nothing marks it as a comment."""
+        self._forms_above = Counter(_form_of(cells) for cells in header.above)
+        self._zone_labels = {cells[0] for cells in header.above if is_zone_label(cells[0])}
+        time = header.first_row[header.anchor] if header.anchor < len(header.first_row) else ""
+        self._own_timestamp = _pattern_like(time) if DATE.fullmatch(time) else TIMESTAMP
 
     def fate_of(self, number: int, record: Sequence[str]) -> Fate:
         """Judge a record that cannot be read as a row. Raises `ValueRefused` for the header of another table."""
@@ -66,24 +78,56 @@ class OtherLines:
             if not is_below_names and self._are_names(cells):
                 self._doubtful = self._doubtful or (number, cells)
             return fate
+        if cells[0] in self._zone_labels:
+            return Fate.PREAMBLE
         if self._are_names(cells):
             raise self._other_header(number, cells)
         if self._is_comment(cells):
+            if not COMMENT.match(cells[0]):
+                self._first_title = self._first_title or (number, cells[0])
             return Fate.COMMENT
         if is_below_names and not data_count(cells[self._header.anchor :][:1]):
             raise self._other_header(number, cells, self._names_line)
         return Fate.REFUSED
 
-    def finish(self, last_line: int) -> None:
-        """Raise `ValueRefused` if the last rows stood below other names."""
-        if self._doubtful and self._doubtful[0] < last_line:
+    def finish(self, fates: Fates) -> None:
+        """Raise `ValueRefused` if the last rows stood below other names, or if no line was understood as a row."""
+        if self._doubtful and self._doubtful[0] < fates.total():
             raise self._other_header(*self._doubtful)
+        if not fates[Fate.STORED] and not fates[Fate.REFUSED] and (text := self._unread_text()):
+            raise ValueRefused(
+                f"{self._layout.file}: no line could be read as a row of a table, for example '{shown(text)}'. Pass "
+                "--separator and --names if the file is a table, or else convert it to CSV. Nothing was written"
+            )
+
+    def _unread_text(self) -> str:
+        """Find a line that shows that a file without rows is not just an empty table. Returns "" if there is none."""
+        if self._first_title:
+            return self._first_title[1]
+        # Rows of an unknown form may have been taken for the header, or for titles that differ only in their digits.
+        for cells, fate in self._header.above.items():
+            is_suspect = fate is Fate.HEADER or (fate is Fate.PREAMBLE and self._forms_above[_form_of(cells)] > 1)
+            if is_suspect and any(map(TIMESTAMP.search, cells)):
+                return self._layout.separator.join(cells)
+        return ""
 
     def _is_comment(self, cells: Sequence[str]) -> bool:
         if self._header.has_comments and COMMENT.match(cells[0]):
             # A tag may be called `#2 pump`. Its line has a timestamp where the other rows have theirs.
             return self._layout.separator == " " or not DATA.match(self._time_cell(cells))
-        return len(cells) == 1 and not DATA.match(cells[0]) and not SEPARATED_NUMBER.search(cells[0])
+        if len(cells) > 1 or DATA.match(cells[0]) or SEPARATED_NUMBER.search(cells[0]):
+            return False
+        return _form_of(cells) in self._forms_above or not self._is_dated_row(cells[0][:_TITLE_MAX_CHARACTERS])
+
+    def _is_dated_row(self, text: str) -> bool:
+        """True for a line with a timestamp, unless that only dates a message, as in `Restarted 2024-03-14 10:00`."""
+        found = TIMESTAMP.search(text) or self._own_timestamp.search(text)
+        if found is None:
+            return False
+        # If the rows end with their timestamp, a row of strings looks just like a message.
+        is_time_last = max(self._time_places) == len(self._names) - 1
+        is_message = _ONLY_WORDS.fullmatch(text, 0, found.start()) and _END_OF_TIMESTAMP.fullmatch(text, found.end())
+        return is_time_last or not is_message
 
     def _are_names(self, cells: Sequence[str]) -> bool:
         """True for a line that names the time, or that has only words and resembles the first header."""
@@ -126,6 +170,19 @@ class OtherLines:
             f"the tables one by one: pass --skip-lines '{first_line}-', and then --skip-lines {first_line - 1}. If the "
             f"columns stay the same, pass {remedy}. Nothing was written"
         )
+
+
+def _form_of(cells: Sequence[str]) -> str:
+    """Reduce a line to a form in which the titles of all parts of a file are equal, whatever their numbers."""
+    return re.sub(r"\d+", "0", ",".join(cells)[:_TITLE_MAX_CHARACTERS])
+
+
+def _pattern_like(timestamp: str) -> re.Pattern[str]:
+    """Make a pattern for timestamps that have the same punctuation as this one."""
+    pieces = re.findall(r"(\d+)|([^\W\d]+)|(.)", timestamp[:40])
+    return re.compile(
+        "".join(r"\d{1,9}" if digits else r"[^\W\d]{1,9}" if word else re.escape(sign) for digits, word, sign in pieces)
+    )
 
 
 def _name_in(cell: str) -> str:

@@ -1,5 +1,6 @@
 """A Parquet file, or a directory of them, read in pieces of a few megabytes."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -10,7 +11,7 @@ from urllib.parse import unquote
 import pyarrow as pa
 import pyarrow.parquet
 
-from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable
+from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable, shown
 from iotdb_cluster.apps.import_export.importer.sources.containers import Input, is_hidden
 from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
     READ_BYTES,
@@ -41,6 +42,11 @@ class ParquetTable:
                 self.size += file.metadata.num_rows
                 self.footer.add(SeriesFooter.of(file.metadata))
                 schemas.append(_schema_of(file, self._partition(path)))
+            name, count = max(Counter(schemas[-1].names).items(), key=lambda item: item[1], default=("", 0))
+            if count > 1:
+                raise ValueRefused(
+                    f"{source.name}: has {count} columns called '{shown(name)}'; write it again with different names"
+                )
         with self._refusing(source.path):
             self.schema = pa.unify_schemas(schemas, promote_options="permissive") if schemas[1:] else schemas[0]
         self.differing = _differing_columns(schemas)
