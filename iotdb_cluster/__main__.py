@@ -31,6 +31,7 @@ from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defa
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.lasting_objects import lasting_objects
 from iotdb_cluster.system.machine_memory import read_memory
@@ -88,7 +89,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(load(options.conf, to_start=False).settings.data_dir)
             return 0
         if options.remove is not None:
-            return remove(options.conf, *options.remove)
+            with explain_interruption():
+                return remove(options.conf, *options.remove)
         steps = StartOptions(
             joins=options.add, replaces=options.replaces, removes_replaced=options.then_remove, is_auto=options.auto
         )
@@ -116,7 +118,8 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
     members = [(member.ip, member.meta_port) for member in known_members(settings)]
     remember_configuration(settings, target)
     removal = Removal(target, members, lambda what: print(what, flush=True))
-    return removal.run(REMOVAL_TIMEOUT_S, wait=True)
+    with explain_interruption(lambda: removal.outlook):
+        return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
 
 def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: str | None) -> int | None:

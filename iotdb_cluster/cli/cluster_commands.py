@@ -9,6 +9,7 @@ import typer
 
 from iotdb_cluster.cli.options import IfNeededOption, MetaOption, TimeoutOption, say
 from iotdb_cluster.errors import CommandRefused, RemoteError
+from iotdb_cluster.system.interruptions import explain_interruption
 
 RESET_TIMEOUT_MS = 30_000
 PASSWORD_BYTES = 12
@@ -91,14 +92,16 @@ def remove(
     from iotdb_cluster.types.identity import NodeId
 
     target = None if identifier is None else NodeId(identifier)
-    asked = meta_node(meta)
-    if if_needed and (done := already_removed(asked, address_of(node), target)):
-        say(done)
-        return
-    cluster = ask_cluster(asked)
-    warn_without_quorum(asked)
+    with explain_interruption():
+        asked = meta_node(meta)
+        if if_needed and (done := already_removed(asked, address_of(node), target)):
+            say(done)
+            return
+        cluster = ask_cluster(asked)
+        warn_without_quorum(asked)
     removal = Removal(address_of(node), cluster.live_addresses, say, target)
-    raise typer.Exit(removal.run(timeout_s, wait=wait))
+    with explain_interruption(lambda: removal.outlook):
+        raise typer.Exit(removal.run(timeout_s, wait=wait))
 
 
 def replicas(
@@ -114,15 +117,18 @@ def replicas(
     from iotdb_cluster.client.admin.node_changes import ReplicaChange
     from iotdb_cluster.client.admin.status import ask_cluster
 
-    asked = meta_node(meta)
-    cluster = ask_cluster(asked)
+    with explain_interruption():
+        asked = meta_node(meta)
+        cluster = ask_cluster(asked)
     if cluster.replica_num is None:
         raise CommandRefused("the cluster is not bootstrapped yet: start all of its seed nodes")
     if count is None:
         say(str(cluster.replica_num))
-    else:
+        return
+    change = ReplicaChange(count, cluster.live_addresses, say)
+    with explain_interruption(lambda: change.outlook):
         warn_without_quorum(asked)
-        ReplicaChange(count, cluster.live_addresses, say).run(timeout_s)
+        change.run(timeout_s)
 
 
 def reset_password(meta: MetaOption = None) -> None:

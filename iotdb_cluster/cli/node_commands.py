@@ -12,6 +12,7 @@ import typer
 from iotdb_cluster.cli.options import ConfOption, IfNeededOption, TimeoutOption, say
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
+from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.option_defaults import CONFIGURED, VALID_DAYS
 from iotdb_cluster.types.dates.time_zones import normalised
@@ -291,13 +292,15 @@ def start(
         if note := note_on_new_database(conf):
             say(note)
         _replace_process("iotdb_cluster", "--auto" if auto else "-s", "--show-address", "-c", str(conf))
-    raise typer.Exit(BackgroundNode(conf, say).start(show_address=True))
+    node = BackgroundNode(conf, say)
+    with explain_interruption(lambda: node.outlook):
+        raise typer.Exit(node.start(show_address=True))
 
 
 def stop(conf: AnyConfOption = None, single: SingleOption = False, if_needed: IfNeededOption = False) -> None:
     """Stop a node on this machine, and wait until it exits."""
     from iotdb_cluster.cli.local.single_node import configured_among
-    from iotdb_cluster.cli.local.stop_node import stop_node
+    from iotdb_cluster.cli.local.stop_node import STOP_OUTLOOK, stop_node
     from iotdb_cluster.cli.local.wanted_states import already_stopped
 
     _check_one_of(conf, single)
@@ -305,7 +308,8 @@ def stop(conf: AnyConfOption = None, single: SingleOption = False, if_needed: If
     confs = [conf] if conf else configured_among(*usual)
     if if_needed:
         _exit_if_done(already_stopped(confs))
-    say(stop_node(confs))
+    with explain_interruption(lambda: STOP_OUTLOOK):
+        say(stop_node(confs))
 
 
 def restart(
@@ -337,7 +341,9 @@ def add(
 
     if not background:
         _replace_process("iotdb_cluster", "-a", "-c", str(conf))
-    BackgroundNode(conf, say).add(timeout_s)
+    node = BackgroundNode(conf, say)
+    with explain_interruption(lambda: node.outlook):
+        node.add(timeout_s)
 
 
 def replace(
@@ -356,7 +362,9 @@ def replace(
     from iotdb_cluster.cli.local.background_node import BackgroundNode
     from iotdb_cluster.types.identity import NodeId
 
-    raise typer.Exit(BackgroundNode(conf, say).replace(NodeId(old), timeout_s))
+    node = BackgroundNode(conf, say)
+    with explain_interruption(lambda: node.outlook):
+        raise typer.Exit(node.replace(NodeId(old), timeout_s))
 
 
 def rejoin(
@@ -384,7 +392,7 @@ def rejoin(
     from iotdb_cluster.cli.local.background_node import BackgroundNode
     from iotdb_cluster.cli.local.single_node import configured_among
     from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
-    from iotdb_cluster.client.admin.node_changes import readmit
+    from iotdb_cluster.client.admin.node_changes import Readmission
     from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
     from iotdb_cluster.server.node.configuration.config import load
 
@@ -394,9 +402,13 @@ def rejoin(
         confs = configured_among(*CONF_DIRECTORIES) if conf == CONFIGURED else [conf]
         if confs:
             remember_configuration(load(confs[0], to_start=False).settings, address)
-        readmit(address, say, timeout_s)
+        readmission = Readmission(address, say)
+        with explain_interruption(lambda: readmission.outlook):
+            readmission.run(timeout_s)
         return
-    raise typer.Exit(BackgroundNode(conf, say).rejoin(timeout_s))
+    local_node = BackgroundNode(conf, say)
+    with explain_interruption(lambda: local_node.outlook):
+        raise typer.Exit(local_node.rejoin(timeout_s))
 
 
 def check(

@@ -16,13 +16,16 @@ from contextlib import closing
 from pathlib import Path
 
 from iotdb_cluster.cli.local.single_node import note_on_new_database
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node, written_pid
+from iotdb_cluster.cli.local.stop_node import STOP_OUTLOOK, running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
+from iotdb_cluster.client.admin.health.lost_nodes import group_without_majority
 from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
+    Readmission,
     Removal,
     RemovalResult,
-    readmit,
+    how_to_watch,
+    is_arriving,
     start_progress,
     survey_from,
 )
@@ -39,6 +42,7 @@ from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.storage.slots.zones import IDENTIFIERS
+from iotdb_cluster.system.interruptions import NOTHING_CHANGED, explain_interruption
 from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.option_defaults import CONFIGURED
@@ -58,6 +62,8 @@ LEADER_TIMEOUT_S = 10.0
 POLL_S = 0.1
 STILL_STARTING = 3
 """Exit status for a node that reads its log for longer than a script waits."""
+START_REFUSED = 2
+"""Exit status of a node that cannot start until a person has done something."""
 
 Say = Callable[[str], None]
 
@@ -80,6 +86,8 @@ class BackgroundNode:
         redirect(own_redirects(self.settings))  # This node runs on this machine, even if it has never done so before.
         self._say = say
         self._read_from: dict[Path, int] = {}
+        self.outlook = NOTHING_CHANGED
+        """What becomes of the node if the command is interrupted now."""
 
     # -- start ---------------------------------------------------------------------------------------------------------
 
@@ -98,6 +106,7 @@ class BackgroundNode:
         if note := note_on_new_database(self.conf):
             self._say(note)
         is_http_port_taken = self._is_http_port_taken()
+        self.outlook = "the node continues to start in the background. 'iotdb-cluster status' shows when it serves"
         process = self._run("-s", *(["--show-address"] if show_address else []))
         ends_at_s = time.monotonic() + START_TIMEOUT_S
         up_since_s = float("inf")
@@ -232,6 +241,11 @@ class BackgroundNode:
                     return report
                 found.append(report)
         if found:
+            if any(node.identifier == having for report in found for node in report.removed_members):
+                raise CommandRefused(
+                    f"node {having} has been removed already, so there is nothing left to replace. If this machine's "
+                    "node does not run yet, 'iotdb-cluster add -d' starts it and adds it to the cluster"
+                )
             known = ", ".join(map(str, found[0].members))
             advice = ". To look for another cluster, stop this node first" if self.is_running else ""
             raise CommandRefused(f"the cluster has no node {having}; it has {known}{advice}")
@@ -275,6 +289,8 @@ class BackgroundNode:
         options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}", "--then-remove"]
         if cluster is not None:
             options += ["--seed-nodes", members_text(cluster.members)]
+        change = "continues to join" if replaced is None else f"continues to replace node {replaced.identifier}"
+        self.outlook = f"the new node keeps running in the background, and {change}. {how_to_watch()}"
         process = None if self.is_running else self._run(*options)
 
         def check_runs() -> None:
@@ -300,6 +316,9 @@ class BackgroundNode:
                 f"{self.directory} belongs to node {gone.identifier} itself: run 'iotdb-cluster start', or, if it is "
                 "damaged, 'iotdb-cluster rejoin'"
             )
+        # If this directory has a member already, starting that node may be just what restores a majority.
+        if not self.is_running and self._identifier() not in (node.identifier for node in report.members):
+            _check_replaceable(gone, report)
         self._put_other_cluster_aside(report)
         return self._take_place_of(gone, report, timeout_s)
 
@@ -321,19 +340,31 @@ class BackgroundNode:
     def rejoin(self, timeout_s: float) -> RemovalResult:
         """Move the content of the directory away, and replace the old node by a new one in this directory.
 
-        Raises `CommandRefused` before anything is changed if a member runs here, or if the cluster needs its data.
+        If the directory has the new node of an earlier call, and that node has not finished, this call continues with
+        it. Raises `CommandRefused` before anything is changed if another member runs here, or if the cluster needs its
+        data.
         """
-        if self.is_running:
-            if (identity := self._identity()) is None or identity.tombstone is None:
-                raise CommandRefused(f"{self.directory}: the node runs; stop it first")
-            readmit(self.address, self._say, timeout_s)
+        identity = self._identity()
+        if self.is_running and identity is not None and identity.tombstone is not None:
+            readmission = Readmission(self.address, self._say)
+            with explain_interruption(lambda: readmission.outlook):
+                readmission.run(timeout_s)
             return RemovalResult.GONE
+        if identity is not None and identity.joins and identity.tombstone is None:
+            result = self._continue_rejoin(identity, timeout_s)
+            if result is not None:
+                return result
+        if self.is_running:
+            raise CommandRefused(
+                f"{self.directory}: the node runs, and is not replacing another one. If you have interrupted an "
+                "earlier 'rejoin', that has finished, and you need not do anything. To rebuild this node from the "
+                "other replicas, run 'iotdb-cluster stop' first"
+            )
         report = self.cluster()
-        at_address = [node for node in report.members if node.meta_address == self.address]
         identifier = self._identifier()
         old = next((node for node in report.members if node.identifier == identifier), None)
-        if old is None and len(at_address) == 1:
-            old = at_address[0]
+        if old is None:
+            old = _first_to_replace([node for node in report.members if node.meta_address == self.address], report)
         if old is not None:
             self._check_dispensable(old, report)
         aside = self._put_aside(identifier)
@@ -346,6 +377,32 @@ class BackgroundNode:
             self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
         return self._take_place_of(old, report, timeout_s)
+
+    def _continue_rejoin(self, identity: Identity, timeout_s: float) -> RemovalResult | None:
+        """Start the new node of this directory unless it runs, and watch it. None if there is nothing to continue."""
+        report = self.cluster()
+        has_met_cluster = identity.cluster_id is not None
+        if has_met_cluster and identity.identifier not in (node.identifier for node in report.members):
+            return None
+        old = _first_to_replace(_predecessors(identity.identifier, self.address, report), report)
+        was_running = self.is_running
+        own = self.own_report() if was_running else None
+        if old is None and has_met_cluster and not (own is not None and is_arriving(own)):
+            return None
+        self._say(
+            "this directory has a new node that has not finished joining, so the command continues with that node"
+        )
+        try:
+            if old is not None:
+                return self._take_place_of(old, report, timeout_s)
+            self._join(timeout_s, report).wait(timeout_s)
+        except NodeEnded as ended:
+            if was_running or ended.status != START_REFUSED:
+                raise
+            # The message of a damaged directory advises this very command.
+            self._say(f"{ended}; so that node is replaced, too")
+            return None
+        return RemovalResult.GONE
 
     def _check_dispensable(self, old: Node, report: Report) -> None:
         """Raise `CommandRefused` unless the other nodes have all data of `old`, and can replace it."""
@@ -366,12 +423,10 @@ class BackgroundNode:
         """Add this node, and remove `gone` from the cluster that `report` describes."""
         was_running = self.is_running
         successor = self._join(timeout_s, report, gone)
-        # Another change may wait for the old node. Then the join ends only after that node's removal has begun.
-        successor.wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
         removal = Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier)
-        # A node that ran already does not know whom it replaces.
-        return removal.run(timeout_s, wait=True) if was_running else removal.follow(successor, timeout_s)
+        # A node that ran already may have been started without the order to replace this one.
+        return removal.follow(successor, timeout_s, must_ask=was_running)
 
     def _identity(self) -> Identity | None:
         """None if the directory is new, or too damaged to read its identity."""
@@ -394,8 +449,36 @@ class BackgroundNode:
             )
         address = LocalAddress(*self.address, self.settings.local_data_port, self.settings.local_client_port)
         successor = Identity(NodeId(random.choice(IDENTIFIERS)), address, joins=True)
+        self.outlook = "the old files are being set aside, and no new node runs yet. Run the same command to continue"
         with closing(RealDisk(self.directory)) as disk:
             return self.directory / set_node_aside(disk, identifier, successor)
+
+
+def _predecessors(new: NodeId, address: Address, report: Report) -> list[Node]:
+    """The members that a new node replaces. Until the meta log names them, these are the others at its address."""
+    if new in report.successors and new not in report.successors.values():
+        return []  # This node is the one that is being replaced.
+    return [
+        node
+        for node in report.members
+        if node.identifier != new and (report.successors.get(node.identifier) == new or node.meta_address == address)
+    ]
+
+
+def _first_to_replace(candidates: Sequence[Node], report: Report) -> Node | None:
+    """Choose the member that a new node names, preferring one that is not leaving. The node replaces all of them."""
+    return min(candidates, key=lambda node: report.states.get(node.identifier) == "leaving", default=None)
+
+
+def _check_replaceable(old: Node, report: Report) -> None:
+    """Raise `CommandRefused` if a dead member could not be removed. Its successor would only add a node to wait for."""
+    survey = survey_from(report)
+    if old in survey.silent and (group := group_without_majority(survey, old.identifier)):
+        raise CommandRefused(
+            f"nothing was changed: a new node cannot replace node {old.identifier} while the group '{group}' has no "
+            "majority. Start the nodes that are off. If too many are lost for good, see 'After the loss of a majority' "
+            "in docs/recovery.md"
+        )
 
 
 def spawn_node(
@@ -441,17 +524,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     try:
         if options.stop:
-            print(stop_node([options.conf]))
+            with explain_interruption(lambda: STOP_OUTLOOK):
+                print(stop_node([options.conf]))
             return 0
         node = BackgroundNode(options.conf, lambda what: print(what, flush=True))
-        if options.start:
-            return node.start()
-        node.add(options.timeout)
+        with explain_interruption(lambda: node.outlook):
+            if options.start:
+                return node.start()
+            node.add(options.timeout)
     except ClusterError as error:
         print(f"iotdb-cluster: {error}", file=sys.stderr)
         if isinstance(error, NodeEnded):
             return error.status
-        return 2 if isinstance(error, StartRefused) else 1
+        return START_REFUSED if isinstance(error, StartRefused) else 1
     return 0
 
 

@@ -15,6 +15,7 @@ from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.system.interruptions import explain_interruption
 from iotdb_cluster.types.identity import address_text
 
 POLL_S = 1.0
@@ -24,6 +25,11 @@ TURN_S = 10.0
 and stop a majority together."""
 DECISION_S = 5.0
 """A node decides in the first part of its turn. In the rest, its stop becomes visible, also to a clock that differs."""
+
+_MAY_BE_STOPPED = (
+    "the node may be stopped now. If 'iotdb-cluster status' does not list it as alive, run the same command"
+)
+_RESTARTED = "the node was restarted; do not restart another one before 'iotdb-cluster status --check' passes"
 
 Say = Callable[[str], None]
 
@@ -36,18 +42,20 @@ def restart_node(conf: Path, timeout_s: float, say: Say) -> None:
     watch = RestartWatch(address, timeout_s, say)
     # A node that is down already takes nothing from the cluster.
     is_running = is_in_use(Path(settings.data_dir, LOCK_FILE))
-    if conf.resolve() == SERVICE_CONF and has_systemd():
-        if is_running:
+    node = None if conf.resolve() == SERVICE_CONF and has_systemd() else BackgroundNode(conf, say)
+    if is_running:
+        with explain_interruption(lambda: "the node was not restarted, and keeps running"):
             watch.wait_until_spared()
-        say(f"restarting {NODE_UNIT}")
-        run_tool(["systemctl", "restart", NODE_UNIT])
-    else:
-        node = BackgroundNode(conf, say)
-        if is_running:
-            watch.wait_until_spared()
-            say(stop_node([conf]))
-        node.start()
-    watch.wait_until_back()
+    with explain_interruption(lambda: _MAY_BE_STOPPED):
+        if node is None:
+            say(f"restarting {NODE_UNIT}")
+            run_tool(["systemctl", "restart", NODE_UNIT])
+        else:
+            if is_running:
+                say(stop_node([conf]))
+            node.start()
+    with explain_interruption(lambda: _RESTARTED):
+        watch.wait_until_back()
 
 
 class RestartWatch:
@@ -90,8 +98,7 @@ class RestartWatch:
             self._say("warning: with fewer than three replicas, reads and writes pause during the restart")
 
     def wait_until_back(self) -> None:
-        remedy = "the node was restarted; do not restart another one before 'iotdb-cluster status --check' passes"
-        cluster = self._wait_for(self._obstacles_to_next_stop, self._now_s() + self._timeout_s, remedy)
+        cluster = self._wait_for(self._obstacles_to_next_stop, self._now_s() + self._timeout_s, _RESTARTED)
         release = next(node.release for node in cluster.nodes if (node.ip, node.meta_port) == self._address)
         self._say(f"the node runs release {release}, and the cluster has no fault")
 

@@ -14,6 +14,11 @@ from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 STOP_TIMEOUT_S = 60.0
 POLL_S = 0.05
 
+STOP_OUTLOOK = (
+    "if the node was told to stop, it still exits. The same command waits for that, or says that no node runs"
+)
+"""What a command says if it is interrupted in `stop_node`."""
+
 
 def stop_node(confs: Sequence[Path]) -> str:
     """Stop the first running node of these configurations, and wait for its exit. Raises `CommandRefused`."""

@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
-from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
+from iotdb_cluster.client.admin.health import cluster_checks, group_checks, learner_checks, move_checks, series_checks
+from iotdb_cluster.client.admin.health.lost_nodes import removal_command
 from iotdb_cluster.client.admin.health.survey import HealthSurvey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
+from iotdb_cluster.client.admin.removal_refusals import member_to_remove, too_few_nodes_text
 from iotdb_cluster.client.admin.status import describe_moves
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
@@ -20,6 +22,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     Unreachable,
 )
+from iotdb_cluster.system.interruptions import NOTHING_CHANGED
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.messages.wording import counted
@@ -51,6 +54,17 @@ NODE_REFUSED_S = 10.0
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
 """Errors that end by themselves. A retry is safe, because setting the same number of replicas twice changes nothing."""
 
+_REASONS_TO_WAIT = (
+    cluster_checks.no_quorum,
+    group_checks.not_committing,
+    learner_checks.stuck,
+    learner_checks.waiting,
+    move_checks.stuck,
+    series_checks.change_waits,
+)
+
+_ABOUT_SILENT_NODES = "Start the nodes that are off; 'iotdb-cluster status' says what to do if they are lost for good"
+
 
 class RemovalResult(IntEnum):
     """The result of a removal, as the exit status of a command: 0 only when the node is gone."""
@@ -81,8 +95,7 @@ class _Watch:
         if report is None or time.monotonic() - self._surveyed_at_s < REASONS_S:
             return
         survey = survey_from(report)
-        checks = (learner_checks.stuck, learner_checks.waiting, move_checks.stuck, series_checks.change_waits)
-        reasons = [finding.message for check in checks for finding in check(survey)]
+        reasons = [finding.message for check in _REASONS_TO_WAIT for finding in check(survey)]
         for reason in reasons:
             if reason not in self._reasons:
                 self.say(reason)
@@ -107,92 +120,144 @@ class Removal(_Watch):
     say: Callable[[str], None]
     identifier: NodeId | None = None
     on_wait: Callable[[], None] = lambda: None
+    outlook: str = field(default=NOTHING_CHANGED, init=False)
+    """What becomes of the removal if `run` is interrupted now."""
     _refused_since_s: float | None = field(default=None, init=False)
     _reason: str = field(default="", init=False)
 
     def run(self, timeout_s: float, *, wait: bool) -> RemovalResult:
-        """Ask until there is a final answer; with `wait` until the node is gone."""
+        """Ask until there is a final response; with `wait` until the node is gone. A second run resumes watching."""
         ends_at_s = time.monotonic() + timeout_s
-        report = _first_report(self.asked, avoided=self.target)
-        if report is None:
-            asked = ", ".join(map(address_text, self.asked))
-            self._tell(f"not removed: no node of a running cluster responds at {asked}")
-            return RemovalResult.REFUSED
-        members = report.members
-        # The given nodes may be no members any more, or only the one that is about to exit.
-        staying = [node.meta_address for node in members if node.meta_address != self.target]
-        self.asked = list(dict.fromkeys([*self.asked, *staying]))
-        at_target = frozenset(node.identifier for node in members if node.meta_address == self.target)
-        known = at_target if self.identifier is None else at_target & {self.identifier}
-        refusal = self._ask(ends_at_s, members, is_known=bool(known))
-        if refusal is not None:
+        try:
+            survey = self._survey()
+            member = member_to_remove(survey, self.target, self.identifier)
+            # Without the identifier, a run after the end of this removal would mean the other node at the address.
+            command = f"'{removal_command(survey, member)}'" if survey.others_at(member) else "the same command"
+            self.outlook = f"the removal may have begun, and then continues. {how_to_watch(command)}"
+            self._ask(member, survey.newest, ends_at_s)
+        except CommandRefused as refusal:
             self._tell(f"not removed: {refusal}")
             return RemovalResult.REFUSED
-        self._tell_forecast(_zone_plan(report).without(known if len(known) == 1 else ()))
+        self.outlook = f"the removal continues, so do not switch the node off yet. {how_to_watch(command)}"
+        self._tell_forecast(_zone_plan(survey.newest).without([member.identifier]))
         if not wait:
             self._tell("the node leaves by itself from here on; 'iotdb-cluster status' shows how far it is")
             return RemovalResult.LEAVING
-        return self._watch(known, ends_at_s)
+        if (report := self._watch(frozenset({member.identifier}), survey.newest, ends_at_s)) is None:
+            return RemovalResult.LEAVING
+        # Users switch the machine off when they read the plain "removed".
+        if others := [str(node.identifier) for node in report.members if node.meta_address == self.target]:
+            self._tell(
+                f"node {member.identifier} is gone, but the cluster still needs this machine for node {others[0]}"
+            )
+        else:
+            self._tell("removed")
+        return RemovalResult.GONE
 
-    def follow(self, successor: "JoinWatch", timeout_s: float) -> RemovalResult:
-        """Wait until the node `identifier` is gone, for whose removal its successor asks. Raises `NodeEnded`."""
+    def follow(self, successor: "JoinWatch", timeout_s: float, *, must_ask: bool = False) -> RemovalResult:
+        """Wait until a new node has taken the place of the node `identifier`. Raises `NodeEnded` or `CommandRefused`.
+
+        The successor asks for the removal itself, unless it was started without that order. With `must_ask`, this
+        method asks once the successor is on the ring.
+        """
         assert self.identifier is not None, "a successor replaces one known node"
         ends_at_s = time.monotonic() + timeout_s
+        is_on_ring = False
         while time.monotonic() < ends_at_s:
             report = ask_report(successor.address, timeout_ms=REPORT_TIMEOUT_MS)
             if report is None:
                 successor.check_runs()
-            elif report.states.get(self.identifier, "leaving") == "leaving":
-                known = frozenset({self.identifier})
-                self._tell_forecast(_zone_plan(report).without(known))
-                return self._watch(known, ends_at_s)
-            elif self._is_refused_for_long(report.obstacle):
-                self._tell(f"not removed: {report.obstacle}; the new node keeps asking")
-                return RemovalResult.REFUSED
+            if report is not None and report.node.identifier in report.slots:
+                if not is_on_ring:
+                    self._tell(f"node {report.node.identifier} is on the ring")
+                is_on_ring = True
+                if must_ask or report.states.get(self.identifier, "leaving") == "leaving":
+                    return self._finish_replacement(report, ends_at_s)
+            if report is not None and not report.blind and report.obstacle:
+                if self._is_refused_for_long(report.obstacle):
+                    self._tell(f"not removed: {report.obstacle}; the new node keeps asking")
+                    return RemovalResult.REFUSED
+            else:
+                self._refused_since_s = None
+                if not is_on_ring:
+                    self._tell(describe_join(report) or "")
             self._tell_reasons(report)
             self.on_wait()
             time.sleep(POLL_S)
+        if not is_on_ring:
+            raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
         self._tell("timed out; the new node keeps asking for the removal")
         return RemovalResult.LEAVING
 
-    def _is_refused_for_long(self, refusal: str | None) -> bool:
-        if refusal is None:
-            self._refused_since_s = None
-            return False
+    def _finish_replacement(self, report: Report, ends_at_s: float) -> RemovalResult:
+        """Have the replaced node removed. `report` is from its successor, which may replace other members, too."""
+        named = [member for member in report.members if member.identifier == self.identifier]
+        try:
+            for member in named:
+                self._ask(member, report, ends_at_s)
+        except CommandRefused as refusal:
+            self._tell(f"not removed: {refusal}")
+            return RemovalResult.REFUSED
+        predecessors = {old for old, new in report.successors.items() if new == report.node.identifier}
+        leaving = {old for old in predecessors if report.states.get(old) == "leaving"}
+        awaited = frozenset(leaving | {member.identifier for member in named})
+        self._tell_forecast(_zone_plan(report).without(awaited))
+        if self._watch(awaited, report, ends_at_s) is None:
+            return RemovalResult.LEAVING
+        self._tell("removed")
+        return RemovalResult.GONE
+
+    def _is_refused_for_long(self, refusal: str) -> bool:
         if self._refused_since_s is None:
             self._refused_since_s = time.monotonic()
         self._tell(refusal)
         return time.monotonic() - self._refused_since_s >= NODE_REFUSED_S
 
-    def _ask(self, ends_at_s: float, members: Sequence[Node], *, is_known: bool) -> str | None:
-        """Ask until the cluster agrees; returns the reason if it does not."""
-        while True:
-            try:
-                answer = self._ask_each(ends_at_s)
-            except CommandRefused as refusal:
-                return str(refusal)
+    def _survey(self) -> HealthSurvey:
+        """Ask all members, because the first one that responds may not have heard of the newest node yet."""
+        report = _first_report(self.asked, avoided=self.target)
+        if report is None:
+            raise CommandRefused(f"no node of a running cluster responds at {', '.join(map(address_text, self.asked))}")
+        survey = survey_from(report)
+        # The given nodes may be no members any more, or only the one that is about to exit.
+        staying = [node.meta_address for node in survey.members if node.meta_address != self.target]
+        self.asked = list(dict.fromkeys([*self.asked, *staying]))
+        return survey
+
+    def _ask(self, member: Node, report: Report, ends_at_s: float) -> None:
+        """Ask until the member is leaving or gone; raises `CommandRefused`. `report` lists it as a member."""
+        self._refused_since_s = None
+        while report.states.get(member.identifier) != "leaving" and member in report.members:
+            answer = self._ask_each(member, ends_at_s)
             if answer == AGREE:
-                return None
-            # The interface checks the size of the cluster first, but an unknown address is the more useful reason.
-            if answer == REJECT or (answer == CLUSTER_TOO_SMALL and not is_known):
-                return f"the cluster has no node with this address; it has {', '.join(map(str, members))}"
+                return
+            # An earlier request may have taken effect although its response was lost.
+            report = _first_report(self.asked, avoided=self.target, not_before=report) or report
+            if report.states.get(member.identifier) == "leaving" or member not in report.members:
+                return
+            if answer == REJECT:
+                raise CommandRefused(f"the node that was asked does not know {member}")
             if answer == CLUSTER_TOO_SMALL:
-                return "the cluster has no more nodes than it keeps replicas: add one, or lower their number, first"
+                raise CommandRefused(too_few_nodes_text(survey_from(report), member))
             now_s = time.monotonic()
             if self._refused_since_s is not None and now_s - self._refused_since_s >= REFUSED_S:
-                return self._reason
+                remedy = f". {_ABOUT_SILENT_NODES}" if survey_from(report).silent else ""
+                raise CommandRefused(f"{self._reason}{remedy}")
             if now_s >= ends_at_s:
-                return "timed out"
+                raise CommandRefused(
+                    "timed out before the cluster accepted the removal; 'iotdb-cluster status' says why"
+                )
+            self._tell_reasons(report)
             self.on_wait()
             time.sleep(POLL_S)
 
-    def _ask_each(self, ends_at_s: float) -> int | None:
+    def _ask_each(self, member: Node, ends_at_s: float) -> int | None:
         """The first answer that is more than "ask again"; None if there is none. Raises a final refusal."""
         for address in self.asked:
             timeout_ms = int(min(CALL_TIMEOUT_MS, max(1.0, ends_at_s - time.monotonic()) * 1000))
             try:
                 with MetaClient(address, timeout_ms=timeout_ms) as client:
-                    answer = client.remove_node(*self.target, self.identifier)
+                    answer = client.remove_node(*self.target, member.identifier)
             except (Unreachable, OutcomeUnknown) as error:
                 self._tell(f"{address_text(address)}: {error.message}")
                 continue
@@ -210,22 +275,21 @@ class Removal(_Watch):
             self._tell("the cluster is busy with another change; this one waits")
         return None
 
-    def _watch(self, known: frozenset[NodeId], ends_at_s: float) -> RemovalResult:
-        """Wait until one of the `known` nodes at the address is gone; there may be two, one of them dead."""
+    def _watch(self, awaited: frozenset[NodeId], known: Report, ends_at_s: float) -> Report | None:
+        """Wait for a report without the `awaited` nodes, which `known` lists as members. None after a timeout."""
         while time.monotonic() < ends_at_s:
-            report = _first_report(self.asked, avoided=self.target)
+            report = _first_report(self.asked, avoided=self.target, not_before=known)
             if report is not None:
-                left = known & {node.identifier for node in report.members}
-                if left != known or not known:
-                    self._tell("removed")
-                    return RemovalResult.GONE
+                left = awaited & {node.identifier for node in report.members}
+                if not left:
+                    return report
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
-                self._tell(_progress(report, leaving[0]) + _waits_for(report, known) if leaving else "leaving")
+                self._tell(_progress(report, leaving[0]) + _waits_for(report, awaited) if leaving else "leaving")
             self._tell_reasons(report)
             self.on_wait()
             time.sleep(POLL_S)
         self._tell("timed out; the removal continues in the background")
-        return RemovalResult.LEAVING
+        return None
 
 
 @dataclass
@@ -235,12 +299,16 @@ class ReplicaChange(_Watch):
     count: int
     asked: Sequence[Address]
     say: Callable[[str], None]
+    outlook: str = field(default=NOTHING_CHANGED, init=False)
+    """What becomes of the change if `run` is interrupted now."""
 
     def run(self, timeout_s: float) -> None:
-        """Return when every data group has its members. Raises `CommandRefused`."""
+        """Return when every data group has its members. A second run resumes watching. Raises `CommandRefused`."""
         ends_at_s = time.monotonic() + timeout_s
+        self.outlook = f"the change may have begun, and then continues. {how_to_watch()}"
         while not self._is_entered():
             self._pause(ends_at_s, "nothing was changed, as far as is known")
+        self.outlook = f"the change to {counted(self.count, 'replica')} continues. {how_to_watch()}"
         while (left := self._left(report := _first_report(self.asked))) is not None:
             self._tell(left)
             self._tell_reasons(report)
@@ -282,10 +350,26 @@ class ReplicaChange(_Watch):
         time.sleep(POLL_S)
 
 
-def _first_report(asked: Sequence[Address], avoided: Address | None = None) -> Report | None:
-    """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment."""
-    reports = (ask_report(each, timeout_ms=REPORT_TIMEOUT_MS) for each in sorted(asked, key=lambda at: at == avoided))
-    return next((report for report in reports if report is not None and not report.blind), None)
+def how_to_watch(command: str = "the same command") -> str:
+    """The end of the line that a command prints after Ctrl-C."""
+    return f"'iotdb-cluster status' shows the progress, and {command} resumes watching"
+
+
+def _first_report(
+    asked: Sequence[Address], avoided: Address | None = None, not_before: Report | None = None
+) -> Report | None:
+    """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment.
+
+    With `not_before`, reports of another cluster or of an earlier state are skipped. A node that lags, or replays its
+    log after a start, does not list a new member yet, which would look like the end of that member's removal.
+    """
+    for address in sorted(asked, key=lambda address: address == avoided):
+        report = ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
+        if report is None or report.blind:
+            continue
+        if not_before is None or (report.cluster_id == not_before.cluster_id and report.age >= not_before.age):
+            return report
+    return None
 
 
 def survey_from(report: Report) -> HealthSurvey:
@@ -378,7 +462,7 @@ class JoinWatch(_Watch):
 
     def wait(self, timeout_s: float) -> Report:
         """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
-        report = self._wait_until(lambda report: describe_join(report) is None, timeout_s)
+        report = self._wait_until_joined(timeout_s)
         self._tell(f"node {report.node.identifier} is in: {_share(report)}")
         if report.node.identifier not in report.successors.values():  # Otherwise the removal follows, and says it.
             self._tell_forecast(_zone_plan(report))
@@ -386,18 +470,13 @@ class JoinWatch(_Watch):
             self.say(advice)
         return report
 
-    def wait_until_on_ring(self, timeout_s: float) -> None:
-        """Return once the node counts as a member, although its replicas may be missing; raises `CommandRefused`."""
-        report = self._wait_until(lambda report: report.node.identifier in report.slots, timeout_s)
-        self._tell(f"node {report.node.identifier} is on the ring")
-
-    def _wait_until(self, is_reached: Callable[[Report], bool], timeout_s: float) -> Report:
+    def _wait_until_joined(self, timeout_s: float) -> Report:
         ends_at_s = time.monotonic() + timeout_s
         while time.monotonic() < ends_at_s:
             report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
             if report is None:
                 self.check_runs()
-            elif is_reached(report):
+            elif describe_join(report) is None:
                 return report
             self._tell(describe_join(report) or "")
             self._tell_reasons(report)
@@ -406,41 +485,73 @@ class JoinWatch(_Watch):
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 
 
-def readmit(address: Address, say: Callable[[str], None], timeout_s: float) -> Report:
-    """Let the removed node at a meta port join as a new one, and wait until it is in. Raises `CommandRefused`."""
-    ends_at_s = time.monotonic() + timeout_s
-    report = ask_report(address)
-    if report is None:
-        raise CommandRefused(
-            f"no node responds at {address_text(address)}: start it with --auto, or run 'iotdb-cluster rejoin' "
-            "without an address on its machine"
-        )
-    removed = report.node
-    if not report.is_removed:
-        raise CommandRefused(
-            f"{removed} was not removed, so nothing was changed. To replace it, stop it, and run "
-            "'iotdb-cluster rejoin' without an address on its machine"
-        )
-    # The node has agreed only once it runs as another one. It may crash before.
-    while report is None or report.node == removed:
-        if time.monotonic() >= ends_at_s:
-            raise CommandRefused(f"{removed} has not started again within {timeout_s:.0f} s: see its log")
-        if report is not None:
-            _ask_to_rejoin(address)
-        time.sleep(POLL_S)
-        report = ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
-    say(f"the files of node {removed.identifier} are in left-{removed.identifier}, in its data directory")
-    return JoinWatch(address, lambda: None, say).wait(ends_at_s - time.monotonic())
+@dataclass
+class Readmission:
+    """Lets the removed node at the meta port `address` join as a new one."""
+
+    address: Address
+    say: Callable[[str], None]
+    outlook: str = field(default=NOTHING_CHANGED, init=False)
+    """What becomes of the node if `run` is interrupted now."""
+
+    def run(self, timeout_s: float) -> Report:
+        """Wait until the new node is in. A second run resumes watching. Raises `CommandRefused`."""
+        ends_at_s = time.monotonic() + timeout_s
+        report = ask_report(self.address)
+        if report is None:
+            raise CommandRefused(
+                f"no node responds at {address_text(self.address)}: start it with --auto, or run "
+                "'iotdb-cluster rejoin' without an address on its machine"
+            )
+        if report.is_removed:
+            self.outlook = f"the node may have begun to join, and then continues. {how_to_watch()}"
+            self._restart_as_new(report, timeout_s)
+        elif is_arriving(report):
+            self.say(f"node {report.node.identifier} is joining already, so this command only watches it")
+        else:
+            raise CommandRefused(
+                f"{report.node} was not removed, or has joined again already, so nothing was changed. To replace it, "
+                "stop it, and run 'iotdb-cluster rejoin' without an address on its machine"
+            )
+        self.outlook = f"the node continues to join. {how_to_watch()}"
+        return JoinWatch(self.address, lambda: None, self.say).wait(ends_at_s - time.monotonic())
+
+    def _restart_as_new(self, first_report: Report, timeout_s: float) -> None:
+        ends_at_s = time.monotonic() + timeout_s
+        removed = first_report.node
+        report: Report | None = first_report
+        # The node has agreed only once it runs as another one. It may crash before.
+        while report is None or report.node == removed:
+            if time.monotonic() >= ends_at_s:
+                raise CommandRefused(f"{removed} has not started again within {timeout_s:.0f} s: see its log")
+            if report is not None:
+                self._ask_to_rejoin()
+            time.sleep(POLL_S)
+            report = ask_report(self.address, timeout_ms=REPORT_TIMEOUT_MS)
+        self.say(f"the files of node {removed.identifier} are in left-{removed.identifier}, in its data directory")
+
+    def _ask_to_rejoin(self) -> None:
+        try:
+            with MetaClient(self.address) as client:
+                client.rejoin()
+        except RequestError as error:
+            # The node stops after the first request that reaches it.
+            if error.code not in PASSING:
+                raise CommandRefused(error.message) from error
 
 
-def _ask_to_rejoin(address: Address) -> None:
-    try:
-        with MetaClient(address) as client:
-            client.rejoin()
-    except RequestError as error:
-        # The node stops after the first request that reaches it.
-        if error.code not in PASSING:
-            raise CommandRefused(error.message) from error
+def is_arriving(report: Report) -> bool:
+    """True if a node's own report shows that it is new, and still lacks its vote, a replica or its first slots."""
+    if report.blind:
+        return all(group.header is None for group in report.groups)
+    me = report.node.identifier
+    if report.states.get(me) != "voter":
+        return report.states.get(me) != "leaving" and not report.is_removed
+    # Any member may get replicas or slots from another change. So a voter counts only if it follows a removed node.
+    if all(removed.meta_address != report.node.meta_address for removed in report.removed_members):
+        return False
+    is_copying = any(group.role == "learner" for group in report.groups) or me in {move.target for move in report.moves}
+    return is_copying or (report.change is not None and not report.slots.get(me))
 
 
 def describe_join(report: Report | None) -> str | None:

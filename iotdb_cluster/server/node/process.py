@@ -56,6 +56,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.interruptions import print_interruption
 from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
@@ -357,7 +358,18 @@ def run_node(
     warn_without_lock()
     allow_open_files()
     process = NodeProcess(settings, options, **more)
+    received: list[int] = []
+
+    def stop(number: int, frame: object) -> None:
+        received.append(number)
+        process.stop(signal.Signals(number).name)
+
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda received, _: process.stop(signal.Signals(received).name))
+        signal.signal(number, stop)
     status = process.run(ready)
+    if options.joins and signal.SIGINT in received:
+        print_interruption(
+            "the node has stopped. If it was still joining, that continues when you start it again; "
+            "'iotdb-cluster status' on another machine shows whether the cluster waits for it"
+        )
     return None if process.starts_again else status

@@ -1,5 +1,7 @@
 """What operators read, and which exit status they get, while a node leaves or arrives."""
 
+from dataclasses import replace
+
 import pytest
 
 from iotdb_cluster.client.admin import node_changes
@@ -10,7 +12,7 @@ from iotdb_cluster.client.admin.node_changes import (
     describe_join,
     start_progress,
 )
-from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, RemoteError, Unreachable
+from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.report import GroupReport, MoveReport, Report
@@ -26,11 +28,14 @@ def move(source, target):
 
 @pytest.fixture
 def play(monkeypatch):
-    """Runs a removal against nodes that answer as they are told; gives its outcome and what was said."""
+    """Runs a removal against nodes that answer as they are told; gives its outcome and what was said.
+
+    The first of the `reports` holds until the removal is accepted. Each request for a report then gets the next one.
+    """
 
     def run(answers, reports=(), *, wait=True, timeout_s=60.0, **more):
         calls, reports = iter(answers), iter(reports)
-        last = report([1, 2, 3])
+        last, is_accepted = next(reports, report([1, 2, 3])), False
         _, said = Clock(monkeypatch), []
 
         class Client:
@@ -44,14 +49,16 @@ def play(monkeypatch):
                 pass
 
             def remove_node(self, ip, meta_port, identifier):
+                nonlocal is_accepted
                 answer = next(calls)
+                is_accepted = answer == -1
                 if isinstance(answer, Exception):
                     raise answer
                 return answer
 
         def ask(address, *, timeout_ms):
             nonlocal last
-            last = next(reports, last)
+            last = next(reports, last) if is_accepted else last
             return last
 
         monkeypatch.setattr(node_changes, "MetaClient", Client)
@@ -98,7 +105,7 @@ def test_a_removal_names_who_else_does_not_answer(play):
     silent = report([1, 2, 3], silent_ms={OTHER: 9_000, LEAVER: 9_000}, **leaving, **led)
     # Who does not lead the meta group does not know, and names who does.
     asked = report([1, 2, 3], me=2, **leaving, **led)
-    outcome, said = play([-1], [asked, asked, silent, report([1, 2], **led)])
+    outcome, said = play([-1], [report([1, 2, 3]), asked, silent, report([1, 2], **led)])
     assert RemovalResult.GONE == outcome
     assert [
         (
@@ -116,7 +123,7 @@ def test_a_removal_waits_for_another_change_and_goes_on_to_the_next_node(play):
     assert "b:1: nobody there" in said
 
 
-@pytest.mark.parametrize(("answer", "words"), [(-9, "no more nodes than it keeps replicas"), (-3, "no node with this")])
+@pytest.mark.parametrize(("answer", "words"), [(-9, "no more nodes than it keeps replicas"), (-3, "does not know c:1")])
 def test_what_the_cluster_refuses_ends_with_1_and_the_reason(play, answer, words):
     outcome, said = play([answer])
     assert 1 == outcome == RemovalResult.REFUSED
@@ -127,9 +134,8 @@ def test_a_removal_that_does_not_fit_is_asked_for_only_once(play):
     assert (RemovalResult.REFUSED, ["not removed: a:1 lacks 20 MB"]) == play([DiskNearlyFull("a:1 lacks 20 MB")])
 
 
-def test_a_node_that_the_cluster_does_not_know_is_named_whatever_else_is_wrong(play):
-    # The interface asks for the size of the cluster first.
-    outcome, said = play([-9], [report([1, 2])])
+def test_an_unknown_address_is_refused_without_a_request(play):
+    outcome, said = play([], [report([1, 2])])
     assert RemovalResult.REFUSED == outcome
     assert "not removed: the cluster has no node with this address; it has a:1:2#1, a:1:2#2" == said[-1]
 
@@ -138,7 +144,7 @@ def test_a_refusal_in_words_counts_when_it_stands(play):
     refusal = RemoteError("of the 3 members of the meta group too many do not answer", type=6)
     outcome, said = play([refusal] * 1_000)
     assert RemovalResult.REFUSED == outcome
-    assert f"not removed: {refusal.message}" == said[-1]
+    assert said[-1].startswith(f"not removed: {refusal.message}. Start the nodes that are off")
     # A group that finds a leader meanwhile refuses nothing.
     outcome, _ = play([refusal, refusal, -1], [report([1, 2, 3]), report([1, 2])])
     assert RemovalResult.GONE == outcome
@@ -164,7 +170,40 @@ def test_of_two_nodes_with_one_address_the_named_one_is_waited_for(play):
     only_twin = Report.from_json(both.to_json())
     object.__setattr__(only_twin, "members", (*both.members[:2], twin))
     outcome, said = play([-1], [with_twin, with_twin, only_twin], identifier=LEAVER)
-    assert (RemovalResult.GONE, "removed") == (outcome, said[-1])
+    assert RemovalResult.GONE == outcome
+    assert ["leaving", "node 3 is gone, but the cluster still needs this machine for node 9"] == said[-2:]
+
+
+@pytest.mark.parametrize("changes", [{"table_version": 4}, {"cluster_id": "ff"}])
+def test_a_report_of_an_earlier_state_or_another_cluster_does_not_end_a_removal(play, changes):
+    outcome, said = play([-1], [report([1, 2, 3]), replace(report([1, 2]), **changes)], timeout_s=2.0)
+    assert (RemovalResult.LEAVING, False) == (outcome, "removed" in said)
+
+
+def test_a_removal_whose_response_was_lost_is_not_reported_as_refused(monkeypatch):
+    Clock(monkeypatch)
+    requests = []
+
+    def lose_response(address, *, timeout_ms):
+        requests.append(address)
+        raise OutcomeUnknown("no response")
+
+    monkeypatch.setattr(node_changes, "MetaClient", lose_response)
+    states = [{}, {LEAVER: "leaving"}]
+    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: report([1, 2, 3], states=states[bool(requests)]))
+    assert RemovalResult.LEAVING == Removal(TARGET, SEEDS, print).run(0.0, wait=False)
+
+
+@pytest.mark.parametrize("slots", [{}, {ME: 0}], ids=["as a learner", "on the ring"])
+def test_a_replacement_ends_with_the_obstacle_of_the_new_node(monkeypatch, slots):
+    Clock(monkeypatch)
+    states = {ME: "voter" if slots else "learner", LEAVER: "voter"}
+    held_up = report([1, 2, 3], states=states, slots=slots, obstacle="too many do not answer")
+    monkeypatch.setattr(node_changes, "ask_report", lambda *_, **__: held_up)
+    said = []
+    outcome = Removal(TARGET, SEEDS, said.append, LEAVER).follow(JoinWatch(("a", 1), lambda: None, said.append), 60.0)
+    assert RemovalResult.REFUSED == outcome
+    assert "not removed: too many do not answer; the new node keeps asking" == said[-1]
 
 
 def group(header, members, leader=None):

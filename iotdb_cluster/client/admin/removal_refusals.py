@@ -1,0 +1,67 @@
+"""Chooses the member that a removal means, and explains why a removal is not possible.
+
+A removal cannot be undone. The Thrift method takes the only node at an address even if its identifier differs from the
+one in the request, so the commands identify the member themselves before they send anything.
+"""
+
+from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
+from iotdb_cluster.client.admin.health.survey import HealthSurvey
+from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.messages.wording import counted
+
+
+def member_to_remove(survey: HealthSurvey, address: Address, identifier: NodeId | None) -> Node:
+    """Return the member with this address and identifier. Raises `CommandRefused` unless there is exactly one.
+
+    Without an identifier, a dead member is preferred to the new one that runs at its address.
+    """
+    at_address = [member for member in survey.members if member.meta_address == address]
+    if not at_address:
+        members = ", ".join(map(str, survey.members))
+        raise CommandRefused(f"the cluster has no node with this address; it has {members}")
+    if identifier is not None:
+        meant = [member for member in at_address if member.identifier == identifier]
+    else:
+        meant = [member for member in at_address if len(at_address) == 1 or member in survey.silent]
+    if len(meant) == 1:
+        return meant[0]
+    present = " and ".join(
+        f"node {member.identifier} ({'does not respond' if member in survey.silent else 'running'})"
+        for member in at_address
+    )
+    if identifier is None:
+        raise CommandRefused(
+            f"{address_text(address)} is the address of {present}. Choose one, as in "
+            f"'iotdb-cluster remove {address_text(address)} --identifier {at_address[0].identifier}'"
+        )
+    raise CommandRefused(
+        f"{address_text(address)} is the address of {present}, but not of node {identifier}"
+        f"{_whereabouts(survey, identifier)}"
+    )
+
+
+def _whereabouts(survey: HealthSurvey, identifier: NodeId) -> str:
+    if member := next((member for member in survey.members if member.identifier == identifier), None):
+        return f", which is at {address_text(member.meta_address)}. Correct the address or the identifier"
+    if survey.was_removed(identifier):
+        return ", which was removed earlier"
+    return ". 'iotdb-cluster status --verbose' lists the identifiers"
+
+
+def too_few_nodes_text(survey: HealthSurvey, member: Node) -> str:
+    """Explain that fewer nodes than replicas would be left, with a remedy that the cluster accepts in its state.
+
+    While a member is dead, the remedy is to replace it. The cluster would refuse a lower number of replicas, because
+    some group would then need the dead member for its majority.
+    """
+    reason = "the cluster has no more nodes than it keeps replicas"
+    staying_silent = [node for node in survey.silent if survey.state_of(node.identifier) != "leaving"]
+    if staying_silent:
+        dead = member if member in staying_silent else staying_silent[0]
+        name = survey.addresses_of([dead.identifier])
+        return f"{reason}, and {name} does not respond. {remedy_for_loss(survey, dead)}"
+    fewer = (survey.newest.replica_num or 1) - 1
+    lowering = f", or keep only {counted(fewer, 'replica')} with 'iotdb-cluster replicas {fewer}'" if fewer else ""
+    return f"{reason}. First run 'iotdb-cluster add -d' on a new machine{lowering}"
