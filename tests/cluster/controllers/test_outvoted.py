@@ -174,6 +174,15 @@ def test_a_difference_is_not_replaced_by_the_part_of_it_that_a_late_row_leaves_c
     assert [(1, 100, 109), (2, 100, 109)] == before == voters[0].compare()
 
 
+def test_a_difference_keeps_its_time_range_while_its_period_grows_until_other_points_differ(voters, outvoted):
+    for voter in voters:
+        voter.flush(point(105, 3), point(120))
+        voter.flush(point(105, 2 if voter is outvoted else 1))
+    assert [(1, 100, 109), (2, 100, 109)] == outvoted.compare()
+    outvoted.flush(point(120, 2))
+    assert [(1, 100, 120), (2, 100, 120)] == outvoted.compare()
+
+
 def test_a_replica_that_is_told_of_a_difference_compares_at_once(voters, monkeypatch):
     voters[0].flush(day(1, value=2))
     voters[1].compare()
