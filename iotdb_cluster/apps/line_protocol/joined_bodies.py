@@ -26,13 +26,15 @@ _OPEN_STRING = re.compile(rb'="(?:[^"\\\n]|\\[^\n])*+(?!")')
 
 
 class Body(NamedTuple):
+    """The body of one write request, with the time of its arrival."""
+
     data: bytes
     arrival_ns: int
     """The time of its lines that have none. With a common time, two requests of a sensor would overwrite each other."""
 
 
 def is_joinable(data: bytes) -> bool:
-    """True if a body is small, and means the same between others.
+    """True if a body is small, and has the same meaning when it is joined with other bodies.
 
     A string that does not end in its line could take in the next body. A negative time could be `_NO_TIME_NS`.
     """
@@ -42,7 +44,9 @@ def is_joinable(data: bytes) -> bool:
 def write_joined(
     writer: LineWriter, session: Session, database: str, bodies: Sequence[Body], precision: str, policy: str
 ) -> list[Outcome | RequestError | None]:
-    """For each joinable body, what `LineWriter.write` would return or raise. Outcomes have only the refusals.
+    """Write joinable bodies together, and return for each what `LineWriter.write` would return or raise.
+
+    The outcomes contain only the refusals, not the counts.
 
     None means that nothing of the body was written, and that the caller must write it alone. That is so if the parser
     refuses one of its lines, because that may depend on the rest of the body.
@@ -69,7 +73,7 @@ def write_joined(
 
 
 class _Joined:
-    """Some bodies, parsed as one."""
+    """Several bodies that were parsed as one text, and the means to trace each line back to its body."""
 
     def __init__(self, bodies: Sequence[Body], precision: str, cluster: Precision) -> None:
         texts = [body.data if body.data.endswith(b"\n") else body.data + b"\n" for body in bodies]
@@ -94,7 +98,10 @@ class _Joined:
     def divided(
         self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]], may_write: Callable[[], bool | None]
     ) -> list[Outcome | RequestError]:
-        """The result of each body. `row_errors` has the errors of whole rows for each batch."""
+        """Divide the common outcome into a result for each body.
+
+        `row_errors` has the errors of whole rows for each batch.
+        """
         outcomes = [Outcome() for _ in self._first_lines]
         for line, reason in outcome.refused.items():
             body = self._body_of(line)

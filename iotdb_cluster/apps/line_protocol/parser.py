@@ -73,7 +73,7 @@ _BYTES_PER_TAG = 130
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Consecutive lines of a body. Line numbers count from 1."""
+    """The parsed form of consecutive lines of a body. Line numbers count from 1."""
 
     rows: MixedRows
     """The lines that have values. In place of its device, each row has its head as written: see `head_of`."""
@@ -91,6 +91,8 @@ _Line = tuple[int, str, str, str]
 
 @dataclass(slots=True)
 class _Split:
+    """The lines of one batch, split into their parts, and the place at which the next batch begins."""
+
     end: int
     next_number: int
     lines: list[_Line] = field(default_factory=list)
@@ -108,7 +110,7 @@ class _TimeRules(NamedTuple):
     recordings: Recordings | None
 
     def refusals(self, heads: Sequence[str], times_ns: NDArray[np.int64]) -> dict[int, str]:
-        """The reasons of the rows whose time is in a coarser unit than `precision`."""
+        """Find the rows whose timestamp seems to be in a coarser unit than `precision`, each with a message."""
         if self.recent_ns is None or self.recordings is None or self.precision == "auto":
             return {}
         unit_ns = PRECISIONS[self.precision]
@@ -151,7 +153,7 @@ def parse(
 
 
 def _recordings_in(body: bytes, precision: str, now_ns: int) -> Recordings:
-    """The body is parsed once more for this, but only if a time looks mistaken."""
+    """Prepare the search for recordings in a body. It parses the body again, but only if a timestamp looks mistaken."""
     unit_ns = PRECISIONS[precision]
 
     def read() -> Iterator[Lines]:
@@ -162,13 +164,16 @@ def _recordings_in(body: bytes, precision: str, now_ns: int) -> Recordings:
 
 
 def _has_few_values(body: bytes) -> bool:
-    """An estimate, which counts the tags, too."""
+    """Estimate whether a body is small enough to be parsed value by value. The estimate counts the tags, too."""
     max_bytes = 64 * FEW_VALUES
     return body.count(b"\n", 0, max_bytes) < FEW_LINES and len(body) < max_bytes and body.count(b"=") < FEW_VALUES
 
 
 def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
-    """Parse lines, of which the first has this number. None unless all are regular, with valid heads and times."""
+    """Parse lines on the fast path, starting at line `number`.
+
+    Returns None unless all lines are regular and have valid heads and timestamps.
+    """
     lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
     if lines is None or not _are_heads(lines.heads):
         return None
@@ -193,7 +198,7 @@ def _are_heads(texts: Sequence[str]) -> bool:
 
 
 def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
-    """Parse any lines, of which the first has this number."""
+    """Parse lines of any form into batches, starting at line `number`."""
     # Bytes that are not UTF-8 become surrogates. `_split` refuses only the lines that contain them.
     text = body.decode(errors="surrogateescape")
     is_utf8 = text.isascii() or not _NOT_UTF8.search(text)
@@ -210,7 +215,7 @@ def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
 
 
 def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
-    """None if a line that seemed simple is malformed."""
+    """Parse the fields and timestamps of split lines. Returns None if a line that seemed simple is malformed."""
     count, refused = len(split.lines) + len(split.refused), split.refused
     if not split.lines:
         nothing = np.empty(0, np.int64)
@@ -347,7 +352,7 @@ def _after_spaces(text: str, at: int) -> int:
 
 
 def _rest(text: str, at: int) -> str:
-    """The rest of the line, shortened for a message. The slice avoids a copy of a long body."""
+    """Return the rest of the line, shortened for a message. The slice avoids copying a long body."""
     return shown(text[at : at + 1_000].partition("\n")[0])
 
 
@@ -379,7 +384,7 @@ def _unescaped(text: str) -> str:
 
 
 def _times_ns(texts: Sequence[str], precision: str, now_ns: int) -> list[int]:
-    """A line without a time has that of its arrival."""
+    """Convert timestamps to nanoseconds. A line without a timestamp gets `now_ns`, the time of its arrival."""
     if precision == "auto":
         return [_guessed_ns(int(text)) if text else now_ns for text in texts]
     unit_ns = PRECISIONS[precision]
@@ -395,5 +400,5 @@ def _guessed_ns(time: int) -> int:
 
 
 def guessed_units_ns(times: NDArray[np.int64]) -> NDArray[np.int64]:
-    """The units that `_guessed_ns` chooses for positive times."""
+    """Guess the unit of each positive timestamp from its size, as `_guessed_ns` does. Units are in nanoseconds."""
     return np.select([times < _GUESSED_MAX_NS // unit_ns for unit_ns in _GUESSED_UNITS_NS], _GUESSED_UNITS_NS, 1)

@@ -37,7 +37,7 @@ _Owners = Mapping[tuple[str, int], tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class DatabaseKeys:
-    """What the cluster last said about a database."""
+    """The tag keys that own the plain paths of a database, as the cluster last reported them."""
 
     path: str
     version: int
@@ -47,7 +47,7 @@ class DatabaseKeys:
     owners_bytes: int = 0
 
     def devices_of(self, head: Head) -> list[str]:
-        """The possible devices of a line, the best one first."""
+        """List the possible devices of a line, the preferred one first."""
         measurement, keys, values = head
         plain, keyed = measurement, keyed_name(measurement, keys)
         names = [plain] if not keys or self.owner(plain, keys) == keys else []
@@ -61,13 +61,15 @@ class DatabaseKeys:
 
 
 class CachedDevices(NamedTuple):
+    """The devices of some lines according to the cache, and the version of the tag keys that they rely on."""
+
     devices: list[str]
     tag_keys_version: int | None
     """The devices are right while the cluster has this version. None if no line has tags."""
 
 
 class DevicePaths:
-    """Caches owners and devices. Any thread may use it."""
+    """Maps the measurement and tags of each line to a device path, and caches the results. Any thread may use it."""
 
     def __init__(self) -> None:
         self._databases: BoundedCache[str, DatabaseKeys] = BoundedCache(_CACHE_BYTES)
@@ -75,7 +77,10 @@ class DevicePaths:
         self._warned: BoundedCache[tuple[str, str], bool] = BoundedCache(_CACHE_BYTES // 64)
 
     def database_path(self, session: Session, database: str, policy: str = "") -> str:
-        """Where the lines of a retention policy go; raises `PathIllegal` for a name that no database can have."""
+        """Return the path of the database that gets the lines of a retention policy.
+
+        Raises `PathIllegal` for a name that no database can have.
+        """
         path, own = (f"{ROOT}.{node_of(name)}" for name in (database, f"{database}{POLICY_SIGN}{policy}"))
         check_device(path)
         if policy in DEFAULT_POLICIES:
@@ -90,11 +95,17 @@ class DevicePaths:
         return path
 
     def may_write(self, session: Session, path: str) -> bool | None:
-        """Whether the user may write anywhere in the database at `path`. None if the node is too old to tell."""
+        """Ask whether the user may write anywhere in the database at `path`.
+
+        Returns None if the node is too old to tell.
+        """
         return session.claim_tag_keys(path, (), self._cached(path).version).mayWrite
 
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
-        """Like `devices`, but it does not ask the cluster whether they are still right. None unless all are known."""
+        """Look up the devices of some heads in the cache, without asking the cluster whether they are still right.
+
+        Returns None unless all of them are cached.
+        """
         database = self._cached(path)
         devices = list(filter(None, map(self._devices.get, zip(repeat(database.stamp), heads))))
         return (
@@ -104,7 +115,10 @@ class DevicePaths:
         )
 
     def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
-        """The device of each line in the database at `path`, and the errors of the heads that have none."""
+        """Find the device of each line in the database at `path`.
+
+        Also returns the errors of the heads that have no device.
+        """
         database = self._cached(path)
         if _have_tags(heads):
             # Another client may have dropped the database, and the owners with it.
@@ -127,7 +141,7 @@ class DevicePaths:
         return list(map(found.__getitem__, heads)), errors
 
     def turns_of(self, devices: Sequence[str]) -> list[Positions]:
-        """The rows of each call, for rows whose devices may be new.
+        """Divide rows whose devices may be new into one or two write calls, and return the row positions of each.
 
         If a field has the path of a device, the earlier line keeps that path. But a node creates the series of a block
         from the top down. So a device that comes before one above it is written first.
@@ -143,7 +157,10 @@ class DevicePaths:
         return [np.flatnonzero(is_early), np.flatnonzero(~is_early)] if early else [np.arange(len(devices))]
 
     def next_device(self, path: str, head: str, device: str) -> str | None:
-        """The device for a field that `device` cannot have, because no series can lie below another one."""
+        """Return the next possible device of a line after `device`, or None if there is none.
+
+        A field needs it if its path is taken, because no series can lie below another one.
+        """
         devices = self._cached(path).devices_of(head_of(head))
         return dict(pairwise(devices)).get(device)
 
@@ -173,7 +190,10 @@ class DevicePaths:
     def _claimed(
         self, session: Session, database: DatabaseKeys, heads: Iterable[Head]
     ) -> tuple[DatabaseKeys, dict[tuple[str, tuple[str, ...]], RequestError]]:
-        """Give each measurement an owner. Returns the errors by measurement and keys."""
+        """Claim the plain path for each combination of measurement and tag keys that has no owner yet.
+
+        Returns the updated database, and the errors by measurement and keys.
+        """
         # The plain path of a name with a comma may be the path with keys of another measurement.
         kinds = [kind for kind in dict.fromkeys([head[:2] for head in heads]) if kind[1] and "," not in kind[0]]
         claims = {kind: (f"{database.path}.{node_of(kind[0])}", kind[1]) for kind in kinds if not database.owner(*kind)}
@@ -197,7 +217,7 @@ def _have_tags(heads: Sequence[str]) -> bool:
 
 
 class GivenPaths(DevicePaths):
-    """For rows that have the paths of their devices in place of heads."""
+    """A `DevicePaths` for rows that already have the paths of their devices in place of heads."""
 
     def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
         return None

@@ -18,6 +18,8 @@ Lines = tuple[Sequence[str], Times]
 
 
 class _Evidence(NamedTuple):
+    """What the lines of a whole request show about which early timestamps are elapsed times."""
+
     recordings: set[str]
     """The heads that have an early time which fits no other unit."""
     shared_units: set[str]
@@ -25,7 +27,10 @@ class _Evidence(NamedTuple):
 
 
 class Recordings:
-    """The recordings in one request or file. `read` gives all of its lines, and is called only if one is in doubt."""
+    """Finds the recordings, whose timestamps count from a start, in one request or file.
+
+    `read` yields all of its lines, and is called only if a line is in doubt.
+    """
 
     def __init__(self, read: Callable[[], Iterable[Lines]], unit_ns: int, now_ns: int) -> None:
         self._read = read
@@ -33,7 +38,7 @@ class Recordings:
         self._now_ns = now_ns
 
     def is_elapsed(self, head: str, seeming_unit: str) -> bool:
-        """Judge a line whose time would be recent in another unit."""
+        """True if a line whose timestamp would be recent in `seeming_unit` really has an elapsed time."""
         return head in self._evidence.recordings or seeming_unit in self._evidence.shared_units
 
     @cached_property

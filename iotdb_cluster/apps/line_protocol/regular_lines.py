@@ -22,6 +22,8 @@ _FIRST_OF_HEAD, _FIRST_OF_TIME = b"$~", b"19"
 
 
 class RegularLines(NamedTuple):
+    """The heads, fields and timestamps of lines that are all regular."""
+
     heads: list[str]
     """As they are written. They are not checked yet."""
     fields: FieldOffsets
@@ -30,7 +32,7 @@ class RegularLines(NamedTuple):
 
 
 def regular_lines(text: bytes) -> RegularLines | None:
-    """Split lines, each of which ends with a line feed. None unless all are regular."""
+    """Split lines into their parts. Each line must end with a line feed. Returns None unless all lines are regular."""
     if b'"' in text or b"\\" in text or not _is_utf8(text):
         return None
     data = np.frombuffer(text, np.uint8)

@@ -40,7 +40,10 @@ _Cell = tuple[bytes, int, float]
 
 
 class _Layout(NamedTuple):
-    """All that follows from the names and types of the fields. A collector repeats it in every request."""
+    """The structure that follows from the names and types of the fields in a body.
+
+    It is cached, because a collector repeats it in every request.
+    """
 
     shapes: Shapes[Field]
     shape_of: Positions
@@ -100,7 +103,10 @@ def _have_same_names(rows: Sequence[list[_Cell]]) -> bool:
 
 
 def _layout_of(names: Sequence[bytes], letters: bytes, bounds: Sequence[int]) -> _Layout:
-    """`bounds` has the position of the first value of each line, and then the number of all values."""
+    """Build the layout for fields with these names and type letters.
+
+    `bounds` has the position of the first value of each line, and then the number of all values.
+    """
     forms: dict[tuple[bytes, int], int] = {}
     form_of = tuple([forms.setdefault(form, len(forms)) for form in zip(names, letters, strict=True)])
     distinct: dict[tuple[int, ...], int] = {}

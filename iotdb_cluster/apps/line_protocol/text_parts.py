@@ -13,7 +13,7 @@ _EVERY_SECOND = 0b10101010
 
 
 def numbers_between(text: Text, starts: Offsets, ends: Offsets, kind: pa.DataType) -> NDArray[np.int64] | None:
-    """The bits of the numbers between ascending offsets. None if any of them is not a number."""
+    """Parse the numbers between ascending offsets, and return their bits. Returns None if any part is not a number."""
     is_wanted = np.full(len(starts) // 4 + 1, _EVERY_SECOND, np.uint8)
     try:
         numbers = _with_gaps(text, starts, ends, pa.py_buffer(is_wanted)).cast(kind)
@@ -23,7 +23,10 @@ def numbers_between(text: Text, starts: Offsets, ends: Offsets, kind: pa.DataTyp
 
 
 def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryview, NDArray[np.int32]]:
-    """The parts between ascending offsets, one after the other. Also returns where each begins, and the last ends."""
+    """Concatenate the parts between ascending offsets.
+
+    Also returns where each part begins, and where the last one ends.
+    """
     wanted = np.arange(1, 2 * len(starts), 2, dtype=np.int32)
     positions = pa.Array.from_buffers(pa.int32(), len(wanted), [None, pa.py_buffer(wanted)])
     _, offsets, joined = _with_gaps(text, starts, ends, None).take(positions).buffers()
@@ -32,7 +35,10 @@ def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryvi
 
 
 def distinct_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[list[bytes], Offsets]:
-    """The different parts between consecutive bounds, in their order, and the position of each part among these."""
+    """Find the distinct parts between consecutive bounds, in order of appearance.
+
+    Also returns the position of each part among the distinct ones.
+    """
     distinct, numbers = _numbered(text, bounds)
     return distinct.to_pylist(), numbers
 
@@ -52,7 +58,7 @@ def _numbered(text: memoryview, bounds: NDArray[np.int32]) -> tuple[Any, Offsets
 
 
 def _with_gaps(text: Text, starts: Offsets, ends: Offsets, validity: Any) -> Any:
-    """An array in which every second string is a part. It shares the memory of the text.
+    """Make an Arrow array in which every second string is one of the parts. It shares the memory of the text.
 
     Arrow allows no gaps between strings. So the characters before each part become a string, too.
     """

@@ -96,7 +96,7 @@ class Values(NamedTuple):
 
 
 class FieldOffsets(NamedTuple):
-    """Where the fields of some lines are in a text. `befores`, `starts` and `ends` have an item for each field."""
+    """The positions of the fields of some lines in a text. `befores`, `starts` and `ends` have one item per field."""
 
     text: bytes
     befores: Offsets
@@ -109,10 +109,10 @@ class FieldOffsets(NamedTuple):
 
     @classmethod
     def of(cls, text: bytes, marks: Offsets, line_befores: Offsets) -> "FieldOffsets | None":
-        """None unless the fields of each line are a list of `name=value`.
+        """Derive the offsets from the separators.
 
-        `marks` are the commas and equals signs in the fields, and the character after those of each line.
-        `line_befores` has the character before them.
+        Returns None unless the fields of each line are a list of `name=value`. `marks` are the commas and equals signs
+        in the fields, and the character after those of each line. `line_befores` has the character before them.
         """
         signs = np.frombuffer(text, np.uint8).take(marks)
         if signs[::2].tobytes().strip(b"=") or b"=" in signs[1::2].tobytes():
@@ -179,7 +179,10 @@ def _name_of(hidden: bytes) -> str:
 
 
 def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Shapes[Field]:
-    """`forms` are distinct, such as `a=d`. If a line has a name twice, the last value counts."""
+    """Build the shapes of the lines from their distinct `forms`, such as `a=d`.
+
+    If a line has a name twice, the last value counts.
+    """
     fields = list(filter(None, map(_FIELDS.get, forms)))
     if len(fields) < len(forms):
         has_value = np.array([form[-1] != NO_VALUE for form in forms])
@@ -189,7 +192,7 @@ def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Sha
 
 
 def field_of(form: bytes) -> Field:
-    """Convert a name and the letter of a type, such as `a=d`."""
+    """Convert a name and a type letter, such as `a=d`, to a `Field`."""
     if known := _FIELDS.get(form):
         return known
     field = Field(node_of(_name_of(form[:-2])), *_TYPES[form[-1]])
@@ -197,7 +200,10 @@ def field_of(form: bytes) -> Field:
 
 
 def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:
-    """The letters and numbers of ordinary decimals, integers and strings. All other values get the letter 0."""
+    """Parse ordinary decimals, integers and strings into type letters and numbers.
+
+    All other values get the letter 0.
+    """
     data = np.frombuffer(text, np.uint8)
     last = data.take(ends - 1)
     letters, numbers = _GUESS.take(last), np.zeros(len(starts), np.int64)
@@ -226,7 +232,7 @@ def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[
 
 
 def value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
-    """The letter and the number of any value but a string; raises `LineRefused` or `OutOfRange`."""
+    """Parse any value except a string into its type letter and its number. Raises `LineRefused` or `OutOfRange`."""
     if word := _WORDS.get(text):
         return word
     if _DECIMAL.fullmatch(text):

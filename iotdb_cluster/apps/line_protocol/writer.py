@@ -25,7 +25,7 @@ _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, 
 
 
 class RefusedValue(NamedTuple):
-    """A single value that its series or its path does not take."""
+    """A single value that the cluster has refused, for example because of the type or the path of its series."""
 
     line_number: int
     rows: MixedRows
@@ -35,7 +35,7 @@ class RefusedValue(NamedTuple):
 
 
 class _Sent(NamedTuple):
-    """The first attempt to write a batch."""
+    """The result of the first attempt to write a batch."""
 
     rows: MixedRows
     """Those that have a device."""
@@ -49,6 +49,8 @@ class _Sent(NamedTuple):
 
 @dataclass(slots=True)
 class Outcome:
+    """The result of writing some lines: how many points were stored, and which lines were refused and why."""
+
     line_count: int = 0
     points: int = 0
     refused: dict[int, str] = field(default_factory=dict)
@@ -62,11 +64,11 @@ class Outcome:
 
     @property
     def code(self) -> StatusCode:
-        """For the metrics: the status of one of the refusals."""
+        """The status of one of the refusals, for the metrics."""
         return next(reversed(self.codes.values()), RequestError.code)
 
     def note_failures(self, errors: Mapping[int, RequestError]) -> None:
-        """Note errors that may pass, by line number. Raises the first one unless the caller collects them."""
+        """Record transient errors by line number, or raise the first one if the caller does not collect them."""
         if self.failures is not None:
             self.failures.update(errors)
         elif errors:
@@ -74,7 +76,7 @@ class Outcome:
 
 
 def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_write: Callable[[], bool | None]) -> None:
-    """Raise the first lack of a privilege if the user may write nowhere in the database, as `may_write` tells.
+    """Raise the first permission error if `may_write` says that the user may write nowhere in the database.
 
     A collector repeats such a batch, and sends no other meanwhile. That saves its lines until the grant comes. But if
     some paths are permitted, one batch that happens to have none of them would hold up all later lines.
@@ -90,9 +92,10 @@ def check_permitted(row_errors: Sequence[RequestError], row_count: int, may_writ
 
 
 class LineWriter:
-    """Keep one for many writes, because it caches paths. Any thread may use it.
+    """Parses line protocol and writes it to a cluster. Any thread may use it.
 
-    `may_pass` chooses the errors that are raised, so that the caller sends the lines again. Others refuse their line.
+    Keep one writer for many writes, because it caches paths. `may_pass` chooses the errors that are transient. They are
+    raised, so that the caller sends the lines again, whereas any other error refuses its line.
     """
 
     def __init__(
