@@ -14,7 +14,10 @@ PREFIX = "0x"
 
 
 def with_binary(schema: pa.Schema, parts: Iterable[pa.Schema]) -> pa.Schema:
-    """The schema for all parts of a result. Each BLOB is binary, and each column that is binary in one of the parts."""
+    """Return a schema that fits all parts of a result.
+
+    A column is binary in it if it is a BLOB, or if it is binary in one of the parts.
+    """
     places = {place for place, field in enumerate(schema) if type_name_of(field) == LogicalType.BLOB.name}
     for part in parts:
         places |= {place for place, kind in enumerate(part.types) if pa.types.is_binary(kind)}
@@ -38,7 +41,10 @@ def as_digits(column: pa.ChunkedArray) -> pa.ChunkedArray:
 
 
 def from_digits(texts: pa.Array) -> tuple[pa.Array, NDArray[np.bool_]]:
-    """The counterpart of `as_digits`, with a mask of the texts that have another form. Empty cells are gaps."""
+    """Convert texts such as 0x0aff to bytes, and return a mask of the texts that have another form.
+
+    Empty cells are gaps.
+    """
     values: list[bytes | None] = []
     bad = np.zeros(len(texts), np.bool_)
     for row, text in enumerate(texts.to_pylist()):

@@ -15,7 +15,7 @@ from iotdb_cluster.client.encoding.time_texts import time_texts
 def csv_of(
     schema: pa.Schema, tables: Iterator[pa.Table], *, time_places: Collection[int] = (), guard: bool = False
 ) -> Iterator[bytes]:
-    """The headings, and then one part for each table. Bytes are written as 0x0aff.
+    """Yield CSV in chunks: first the headings, and then one chunk for each table. Bytes are written as 0x0aff.
 
     The timestamps in the columns at `time_places` are written in ISO 8601. `guard` keeps a spreadsheet from computing
     strings. It comes first, so that a time before the calendar, which is a negative number, gets no apostrophe.
@@ -38,7 +38,7 @@ def csv_of(
 
 
 def written_parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
-    """What one of Arrow's writers makes of the tables, in one part for each."""
+    """Pass tables through one of Arrow's writers, and yield its output as soon as each table is written."""
     out = io.BytesIO()
     with writer_of(out, schema) as writer:
         yield out.getvalue()

@@ -13,7 +13,7 @@ _FORMULA = r"('*[=+\-@\t\r])"
 
 
 def guarded(table: pa.Table) -> pa.Table:
-    """The table with the guard on its headings and strings."""
+    """Put an apostrophe before each heading and string of a table that looks like a formula."""
     columns = [_guarded(each) if pa.types.is_string(each.type) else each for each in table.columns]
     return pa.table(columns, names=_guarded(pa.array(table.column_names, pa.string())).to_pylist())
 

@@ -19,7 +19,7 @@ def unquoted(texts: pa.Array) -> pa.Array:
 
 
 def quoted(text: str) -> str:
-    """A text in quotes; raises `CommandRefused` for a text that this form cannot contain."""
+    """Put a text in quotes. Raises `CommandRefused` for a text that this form cannot contain."""
     quote = next((each for each in QUOTES if each not in text), None)
     if quote is None or any(mark in text for mark in ",\r\n") or text.endswith("\\"):
         raise CommandRefused(
@@ -30,7 +30,7 @@ def quoted(text: str) -> str:
 
 
 def write_tool_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-    """Write rows; returns how many. Raises `CommandRefused`."""
+    """Write rows in the form of the tool, and return their number. Raises `CommandRefused` if it cannot hold them."""
     if TIME not in schema.names:
         raise CommandRefused("the form of IoTDB 0.10's CSV tool has a time in each row; this result has none")
     head = [TIME, *(name for name in schema.names if name != TIME)]

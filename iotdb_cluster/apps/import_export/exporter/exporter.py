@@ -50,6 +50,8 @@ STATE_FILE = "state.json"
 
 @dataclass(frozen=True, slots=True)
 class State:
+    """How far an export has come. It is saved beside the parts, so that the export can be resumed."""
+
     source: str
     columns: str = ""
     rows: int = 0
@@ -59,20 +61,25 @@ class State:
 
 
 class Exported(NamedTuple):
+    """The result of an export."""
+
     rows: int
     kept: Path | None
     """The new name of an earlier file, whose rows the export has not replaced because it has no values."""
 
 
 class Parts:
-    """The directory beside the target with the fetched rows as Parquet files. A small export does not need it."""
+    """Keeps the fetched rows as Parquet files in a directory beside the target. A small export does not need it."""
 
     def __init__(self, target: Path) -> None:
         self.directory = target.with_name(target.name + PARTS_SUFFIX)
         self.state = State("")
 
     def begin(self, source: str, *, resume: bool) -> State:
-        """The state to continue from; a new one without `resume`. Raises `CommandRefused` for another export."""
+        """Return the state to continue from, which is a new one unless `resume` is set.
+
+        Raises `CommandRefused` if the directory belongs to another export.
+        """
         self.state = State(source)
         file = self.directory / STATE_FILE
         if not resume:
@@ -221,7 +228,7 @@ def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator
 
 
 def select_of(path: str, precision: Precision, first: int | None = None, last: int | None = None) -> str:
-    """The query for a series, or for all series below a prefix or pattern; times are included."""
+    """Build the query for a series, or for all series below a prefix or pattern. `first` and `last` are inclusive."""
     device, name = split_series(stored_path(path))
     bounds = [
         f"time {sign} {time_literal(at, precision)}" for sign, at in ((">=", first), ("<=", last)) if at is not None
@@ -246,6 +253,9 @@ def skip_rows(tables: Iterable[pa.Table], rows: int, last_time: int | None) -> I
 
 
 def columns_of(schema: pa.Schema) -> str:
-    """Names and types of the columns, as a text that can be compared. Some parts have texts as bytes."""
+    """Describe the names and types of the columns in a text that can be compared.
+
+    Binary counts as string, because some parts hold their strings as bytes.
+    """
     types = [pa.string() if pa.types.is_binary(kind) else kind for kind in schema.types]
     return ", ".join(f"{name} {kind}" for name, kind in zip(schema.names, types, strict=True))

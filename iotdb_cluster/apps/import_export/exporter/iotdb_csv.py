@@ -39,7 +39,7 @@ _NOT_IN_HEADING = re.compile(r"[\s(]", re.ASCII)
 
 
 def write_iotdb_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
-    """Write rows, and return their number. Raises `CommandRefused`."""
+    """Write rows as CSV for IoTDB, and return their number. Raises `CommandRefused` for what its tool cannot read."""
     columns = series_columns(schema, _FORM)
     _check_columns(schema, columns)
     has_devices = is_by_device(schema)

@@ -19,7 +19,10 @@ def cannot_hold(path: str, problem: str) -> CommandRefused:
 
 
 class LineNames:
-    """The names in one file. It refuses series that InfluxDB would mix up or drop."""
+    """Chooses the measurements, tags and field keys of one file.
+
+    It refuses series that InfluxDB would mix up or drop.
+    """
 
     def __init__(self, tag_keys: TagKeys) -> None:
         self._tag_keys = tag_keys

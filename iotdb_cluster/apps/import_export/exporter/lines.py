@@ -36,7 +36,7 @@ _PIECE_CELLS = 1 << 17
 
 
 class LineExport:
-    """Writes one file."""
+    """Writes the result of one query as a file of line protocol."""
 
     def __init__(self, tag_keys: TagKeys, on_note: Callable[[str], None]) -> None:
         self._on_note = on_note
@@ -72,13 +72,16 @@ class LineExport:
             )
 
     def _preamble(self) -> str:
-        """The title tells `import` the unit, and `influx -import` needs the rest. Other readers see only comments."""
+        """Return the comments that begin the file.
+
+        The title tells `import` the unit of the timestamps, and `influx -import` needs the other lines.
+        """
         database, _, policy = self._names.database.partition(POLICY_SIGN)
         of_policy = f"# CONTEXT-RETENTION-POLICY:{policy}\n" if policy else ""
         return f"# INFLUXDB EXPORT: in nanoseconds\n# DML\n# CONTEXT-DATABASE:{database}\n{of_policy}"
 
     def _lines(self, device: str, columns: Sequence[SeriesColumn], rows: pa.Table) -> list[bytes]:
-        """`rows` has the times, and then the values of `columns`."""
+        """Format the rows of one device as lines. `rows` has the timestamps, and then the values of `columns`."""
         times = rows.column(0)
         fields = [
             self._fields(device, column, times, values)
@@ -134,7 +137,10 @@ def _by_device(table: pa.Table, columns: list[SeriesColumn]) -> Iterator[tuple[s
 
 
 def _as_strings(series: str, column: SeriesColumn, values: pa.ChunkedArray) -> pa.ChunkedArray:
-    """A column of strings is binary if any of its devices has one that is not UTF-8. The refusal names that device."""
+    """Convert the binary values of one series to strings. Raises `CommandRefused` for a BLOB or for invalid UTF-8.
+
+    A column of strings is binary if any of its devices has a string that is not UTF-8. The refusal names that device.
+    """
     if column.type_name == LogicalType.BLOB.name:
         raise cannot_hold(series, "it is a BLOB. Leave it out, or export it as Parquet")
     try:

@@ -31,7 +31,10 @@ _BY_DEVICE = re.compile(
 
 
 def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
-    """The columns and rows of such a query; None if it is of another kind."""
+    """Run a query by device whose measurements have mixed types, and return its columns and rows.
+
+    Returns None for any other query.
+    """
     found = _BY_DEVICE.fullmatch(query)
     if found is None:
         return None

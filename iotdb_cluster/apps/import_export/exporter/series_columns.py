@@ -17,7 +17,7 @@ DEVICE = "Device"
 
 
 class SeriesColumn(NamedTuple):
-    """A column of values. Its names have their stored form."""
+    """A column of a result that holds the values of series. Its names have their stored form."""
 
     place: int
     device: str
@@ -31,7 +31,7 @@ def is_by_device(schema: pa.Schema) -> bool:
 
 
 def path_in(text: str) -> str | None:
-    """Convert a path as a result writes it. None for anything else, such as an expression."""
+    """Convert a path from a result to its stored form. Returns None for anything else, such as an expression."""
     with suppress(PathIllegal):
         path = stored_path(text)
         if path.startswith(f"{ROOT}.") and text in (path_text(path), current_path_text(path)):

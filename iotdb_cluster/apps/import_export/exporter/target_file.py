@@ -23,7 +23,10 @@ _EMPTY_MAX_BYTES = 1 << 20
 
 
 class TargetFile:
-    """The file of one export. Somebody who exports points and then deletes them may run the same export again."""
+    """Writes the file of one export, and protects the rows of an earlier file with the same name.
+
+    Somebody who exports points and then deletes them may run the same export again.
+    """
 
     def __init__(self, path: Path, *, may_replace: bool) -> None:
         self._path = path
@@ -37,13 +40,16 @@ class TargetFile:
             raise CommandRefused(f"{self._path} exists, and may be the only copy of its points: choose another name")
 
     def noted(self, table: pa.Table) -> pa.Table:
-        """Pass each table through this. A query with windows has rows even without points, but they have no values."""
+        """Record whether a table has any values, and return it. Every table of the export must pass through here.
+
+        A query with windows has rows even if there are no points, but those rows have no values.
+        """
         self._has_values |= any(map(_has_value, table.schema.names, table.columns))
         return table
 
     @contextmanager
     def writing(self) -> Iterator[BinaryIO]:
-        """The file gets its name only if the block succeeds."""
+        """Open a temporary file for the export, and give it the target's name only if the block succeeds."""
         unfinished = self._path.with_name(self._path.name + ".part")
         try:
             with unfinished.open("wb") as out:
@@ -63,14 +69,17 @@ class TargetFile:
         return self._path.is_file() and not filecmp.cmp(self._path, new, shallow=False) and _may_have_rows(self._path)
 
     def _keep_earlier_file(self) -> None:
-        """The new name keeps the ending, so that `import` still knows the format."""
+        """Rename the existing file. The new name keeps the ending, so that the format is still evident."""
         names = (self._path.with_stem(f"{self._path.stem}.kept-{number}") for number in count(1))
         self.kept = self._path.rename(next(name for name in names if not os.path.lexists(name)))
         sync_directory(self._path.parent)
 
 
 def _has_value(name: str, column: pa.ChunkedArray) -> bool:
-    """An empty window still has its times, and a count of 0. A count may have any name, except that of a series."""
+    """True if a column has a value that comes from stored points.
+
+    An empty window still has its timestamps, and a count of 0. A count may have any name, except that of a series.
+    """
     if name in (TIME, DEVICE, END_OF_GROUP.path):
         return False
     if pa.types.is_int64(column.type) and not name.startswith(f"{ROOT}."):
@@ -79,7 +88,7 @@ def _has_value(name: str, column: pa.ChunkedArray) -> bool:
 
 
 def _may_have_rows(path: Path) -> bool:
-    """False only for what an export without rows writes, in any of the formats."""
+    """True unless a file looks like the output of an export without rows, in any of the formats."""
     if path.stat().st_size > _EMPTY_MAX_BYTES:
         return True
     content = path.read_bytes()

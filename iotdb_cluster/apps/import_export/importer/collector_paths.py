@@ -10,10 +10,13 @@ from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, seri
 
 
 class CollectorPaths:
-    """The paths of one import. As at the gateway, what comes first gets the plain path."""
+    """Chooses the device paths for the lines of one import.
+
+    As at the gateway, the tag keys that come first get the plain path.
+    """
 
     def __init__(self, session: Session | None) -> None:
-        """Without a session, the cluster counts as empty."""
+        """Start from the tag keys that `session` reports. Without a session, the cluster counts as empty."""
         self._session = session
         self._owners: dict[str, dict[tuple[str, int], tuple[str, ...]]] = {}
 
@@ -28,7 +31,10 @@ class CollectorPaths:
         return own if self._session is None or self._session.claim_tag_keys(path, (), 0).separatesPolicies else path
 
     def propose(self, database: str, path: str, keys: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the tag keys that own the levels below a measurement's path. These do, unless others came first."""
+        """Return the tag keys that own the levels below a measurement's path.
+
+        `keys` become the owners, unless other keys came first.
+        """
         return self._owners_in(database).setdefault((path, len(keys)), keys)
 
     def devices_of(self, database: str, head: Head) -> list[str]:
@@ -72,7 +78,7 @@ class CollectorPaths:
 
 
 def _stem_of(measurement: str) -> str:
-    """The part that all names of a measurement share, with or without their tag keys."""
+    """Return the part that all names of a measurement share, with or without their tag keys."""
     return measurement.partition(",")[0].rstrip("\\")
 
 

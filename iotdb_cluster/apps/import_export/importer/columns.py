@@ -60,7 +60,7 @@ class ValueColumn:
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """The columns of a file by their positions."""
+    """The roles of a file's columns, by position: timestamps, devices, series names and values."""
 
     times: tuple[int, ...]
     devices: tuple[int, ...]
@@ -75,7 +75,10 @@ class Columns:
 
     @classmethod
     def of(cls, layout: Layout, table: Table) -> "Columns":
-        """Raises `ValueRefused` or `PathIllegal` with the name of the column."""
+        """Assign the roles that a layout describes.
+
+        Raises `ValueRefused` or `PathIllegal` with the name of the column.
+        """
         times = tuple(layout.place_of(name, "--time-column") for name in layout.time_columns)
         devices = tuple(layout.place_of(name, "--device-column") for name in layout.device_columns or ())
         series = tuple(layout.place_of(name, "--series-column") for name in [layout.series_column] if name)
@@ -109,7 +112,7 @@ class Columns:
         return cls(times, devices, series, measured, tuple(at for at in rest if not rest[at]), prefix, tag_list)
 
     def key_of(self, cells: Sequence[str]) -> Key:
-        """The key of a row with these cells in `devices` and `series`; raises `PathIllegal`."""
+        """Make the key of a row from its cells in the columns `devices` and `series`. Raises `PathIllegal`."""
         names, measurement = list(cells[: len(self.devices)]), "".join(cells[len(self.devices) :])
         if (self.devices and not any(names)) or (self.series and not measurement):
             raise PathIllegal("it has no device" if self.devices and not any(names) else "it has no name of a series")
@@ -124,7 +127,11 @@ class Columns:
         return key
 
     def _device_path(self, names: Sequence[str]) -> str:
-        """One name may have several nodes, or be a whole path. Several names are one node each."""
+        """Build the path of a device from the names in a row.
+
+        A single name may have several nodes, or be a whole path. If there are several device columns, each name is one
+        node.
+        """
         if len(self.devices) == 1 and names[0].startswith(WHOLE):
             return stored_path(names[0])
         if not self.prefix:

@@ -29,6 +29,8 @@ _CANDIDATES_MAX = 3
 
 
 class Candidate(NamedTuple):
+    """One or more columns that may name the device of each row."""
+
     names: tuple[str, ...]
     is_likely: bool = False
     """The headings are those of a table of tag, time and value."""
@@ -37,7 +39,7 @@ class Candidate(NamedTuple):
 
 
 def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -> list[Candidate]:
-    """Fill in the columns that are certain, and return candidates for more."""
+    """Set the device columns and skipped columns that are certain, and return candidates for more device columns."""
     given = [*layout.time_columns, *(layout.device_columns or ()), *layout.skip_columns, layout.series_column]
     taken = {
         layout.place_of(name, "--skip-column" if name in layout.skip_columns else "--device-column")

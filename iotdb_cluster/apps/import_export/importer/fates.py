@@ -9,6 +9,8 @@ from iotdb_cluster.types.messages.wording import plural
 
 
 class Fate(StrEnum):
+    """What the import does with one line of a file."""
+
     STORED = "stored"
     REFUSED = "refused"
     """The row, or one of its values, is not stored."""

@@ -90,7 +90,7 @@ def _are_quantities(texts: Sequence[str]) -> bool:
 
 
 class IdColumn:
-    """How the cells of a column change from a row to the next one of the same series."""
+    """Tracks how the cells of a column change from one row to the next row of the same series."""
 
     def __init__(self, place: int, *, may_be_measured: bool) -> None:
         self.place = place

@@ -62,7 +62,7 @@ _MANY_REPEATS = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One way to read all files, and what would come of it."""
+    """One way to read all files of an import, with the types, counts and overwritten points that result from it."""
 
     surveys: Sequence[ImportProfile]
     line_surveys: Sequence[LineSurvey]
@@ -92,6 +92,8 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class _File:
+    """An opened table with its layout, and what its first rows have shown."""
+
     table: Table
     layout: Layout
     is_descending: bool
@@ -103,7 +105,7 @@ class _File:
 
 @dataclass(slots=True)
 class ImportJob:
-    """Files that are ready for `loader.load`, unless there is a refusal."""
+    """The checked files of an import. They are ready for `loader.load`, unless the job has a refusal."""
 
     directory: Path
     units: SeriesUnits
@@ -163,7 +165,7 @@ def open_import(
 
 
 class _Planner:
-    """Surveys the files, with other columns of devices if their rows would overwrite each other."""
+    """Surveys the files to make a plan, and tries other device columns if their rows would overwrite each other."""
 
     def __init__(
         self,
@@ -188,7 +190,7 @@ class _Planner:
         self._candidates: dict[tuple[str, ...], Candidate] = {}
 
     def add(self, table: Table | Path, layout: Layout, zone: str) -> None:
-        """Find what the first rows of a file show. A path is line protocol."""
+        """Add a file, and complete its layout from its first rows. A path in place of a table is line protocol."""
         if isinstance(table, Path):
             layout.time_zone = normalised(layout.time_zone or zone)
             parsed = self._spool.new_path()
@@ -282,7 +284,7 @@ class _Planner:
         self._fields.find_devices(self._paths, options.skip_columns)
 
     def _best_plan(self) -> tuple[Plan, Sequence[str]]:
-        """The plan, and columns that would keep its rows apart but are not certain enough to be taken."""
+        """Return the best plan, and any columns that would keep its rows apart but are too uncertain to be taken."""
         likely = next((each.names for each in self._candidates.values() if each.is_likely), ())
         plan = self._first_plan(likely)
         suggestion: Sequence[str] = ()
@@ -303,7 +305,7 @@ class _Planner:
         return plan, suggestion
 
     def _first_plan(self, likely: Sequence[str]) -> Plan:
-        """The plan with the columns whose headings suggest a device, unless they name only one."""
+        """Make a plan with the columns whose headings suggest a device, unless they name only one device."""
         plan = self._plan(self._readers(likely))
         if not likely or plan.has_several_devices:
             return plan
@@ -313,7 +315,7 @@ class _Planner:
         return self._plan(self._readers(()))
 
     def _readers(self, devices: Sequence[str]) -> list[Reader]:
-        """A reader for each file, with these further columns as the device."""
+        """Make a reader for each file, with `devices` as additional device columns."""
         readers = []
         for file in self._files:
             layout = file.layout

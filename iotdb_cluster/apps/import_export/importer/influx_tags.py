@@ -16,7 +16,10 @@ from iotdb_cluster.types.paths import ROOT, node_of, stored_path
 
 
 class InfluxTags:
-    """The tags of all tables of an import. The first device column has the measurement, and the others have tags."""
+    """Checks and stores the tag keys of all InfluxDB tables in an import.
+
+    In each table, the first device column has the measurement, and the others have tags.
+    """
 
     def __init__(self, paths: CollectorPaths, prefix: str) -> None:
         self._paths = paths

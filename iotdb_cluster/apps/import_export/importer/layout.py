@@ -82,7 +82,7 @@ class ImportOptions:
 
     @classmethod
     def from_json(cls, given: Mapping[str, Any]) -> Self:
-        """Options from an untrusted JSON object; raises `ValueRefused`."""
+        """Read options from an untrusted JSON object. Raises `ValueRefused`."""
         defaults = asdict(cls())
         for key, value in given.items():
             if key not in defaults:
@@ -96,7 +96,10 @@ class ImportOptions:
 
 @dataclass(slots=True, kw_only=True)
 class Layout(ImportOptions):
-    """The options with the detected values filled in, and a summary of the content. It has only plain values."""
+    """How one file is read: the options with the detected values filled in, and a summary of its content.
+
+    It contains only plain values.
+    """
 
     file: str
     format: str = ""
@@ -157,7 +160,7 @@ class Layout(ImportOptions):
         return self.units[place] if place < len(self.units) else ""
 
     def place_of(self, name: str, option: str) -> int:
-        """The position of a column that an option names; raises `ValueRefused`."""
+        """Find the position of a column that an option names by heading or number. Raises `ValueRefused`."""
         if name in self.headings:
             return self.headings.index(name)
         number = _COLUMN_NUMBER.fullmatch(name)
@@ -166,24 +169,24 @@ class Layout(ImportOptions):
         raise ValueRefused(f"{option}: {self.file} has no column '{shown(name)}'; it has {listed(self.headings)}")
 
     def name_of(self, place: int) -> str:
-        """The counterpart of `place_of`: the heading if it is unique, otherwise the number."""
+        """Name a column so that `place_of` finds it: by its heading if that is unique, and otherwise by its number."""
         heading = self.headings[place]
         return heading if heading and self.headings.count(heading) == 1 else self.number_of(place)
 
     def number_of(self, place: int) -> str:
-        """The number of a column, written so that `place_of` does not take it for a heading."""
+        """Write the number of a column in a form that `place_of` does not take for a heading."""
         number = str(place + 1)
         while number in self.headings:
             number = f"#{number}"
         return number
 
     def skipping(self, place: int) -> str:
-        """The option that leaves a column out, for a message."""
+        """Write the option that leaves a column out, for a message."""
         return f"--skip-column {shlex.quote(self.number_of(place))}"
 
 
 def parse_types(text: str) -> dict[str, str]:
-    """The types in `name=TYPE,...`; raises `ValueRefused`. A name may contain commas."""
+    """Parse `name=TYPE,...` into types by name. A name may contain commas. Raises `ValueRefused`."""
     types, part = {}, ""
     for piece in text.split(","):
         part = f"{part},{piece}" if part.strip() else piece
@@ -203,15 +206,15 @@ printable = wording.printable
 
 
 def shown(text: str) -> str:
-    """The beginning of a user's text, for a message."""
+    """Shorten a user's text and make it printable, for a message."""
     return printable(text[:60])
 
 
 def quoted(text: str) -> str:
-    """The value of an option in a message, so that it can be pasted into a shell."""
+    """Quote the value of an option in a message, so that it can be pasted into a shell."""
     return "'" + printable(text).replace("'", "'\\''") + "'"
 
 
 def listed(names: Sequence[str]) -> str:
-    """The first few names, for a message."""
+    """Join the first ten names with commas, for a message."""
     return ", ".join(map(shown, names[:10]))

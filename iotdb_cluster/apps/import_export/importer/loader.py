@@ -59,12 +59,15 @@ class ImportResult:
 
 
 class StateFile:
-    """The state file beside the first input. It exists from the first part to the end of an import that succeeds."""
+    """Saves the progress of an import beside its first input, for `--resume`.
+
+    The file exists from the first written part until the import succeeds.
+    """
 
     def __init__(
         self, sources: Sequence[Path], options: ImportOptions, warn: Callable[[str], None], *, resume: bool
     ) -> None:
-        """Raises `CommandRefused` if `resume` is set, and the files or the options have changed."""
+        """Load the saved state if `resume` is set. Raises `CommandRefused` if the files or the options have changed."""
         self.path = state_path(sources[0])
         self._warn = warn
         self._can_keep = True
@@ -143,7 +146,7 @@ def load(
 
 
 class _Loader:
-    """One pass that writes all parts of a plan."""
+    """Writes all parts of a plan in one pass."""
 
     def __init__(
         self,

@@ -25,6 +25,8 @@ _SPANS = 4
 
 
 class Example(NamedTuple):
+    """A point that a message names as an example."""
+
     series: str
     time: int
 
@@ -37,7 +39,7 @@ _NO_EXAMPLE = Example("", 0)
 
 @dataclass(slots=True)
 class Repeats:
-    """The points that a later one replaces."""
+    """Counts the points that a later point of the same import replaces, by cause."""
 
     points: int = 0
     rows: int = 0
@@ -71,7 +73,10 @@ class Repeats:
 
 
 class Overlaps:
-    """An *owner* is the number of a device, or of a series."""
+    """Marks the timestamps at which a series may get two points, so that only those points need an exact count.
+
+    It keeps a few time spans for each *owner*, which is the number of a device or of a series.
+    """
 
     def __init__(self) -> None:
         self.points_max = 0
@@ -134,7 +139,10 @@ class Overlaps:
         return np.zeros(len(times), np.bool_) if self._marks is None else self._marks[hashed(times)]
 
     def count(self, batches: Iterable[Points], names: Names, directory: Path) -> Repeats:
-        """Count exactly. `batches` has all points at marked times, and is read only if there are such times."""
+        """Count the replaced points exactly.
+
+        `batches` has all points at marked timestamps, and is read only if there are such timestamps.
+        """
         repeats = Repeats()
         if self._marks is not None:
             for _ in last_points(batches, self.points_max, directory, partial(repeats.take, names=names)):

@@ -30,7 +30,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """The response of the cluster to a part."""
+    """The result of writing one part: the number of stored points, and what the cluster has refused."""
 
     points: int
     refused_rows: int = 0
@@ -40,7 +40,7 @@ class Written:
 
 
 class SourcePart(Protocol):
-    """Consecutive rows, whose values have the types of their series."""
+    """A batch of consecutive rows, whose values already have the types of their series."""
 
     @property
     def row_count(self) -> int: ...

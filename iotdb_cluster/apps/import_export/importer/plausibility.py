@@ -128,7 +128,7 @@ def check_rounded(surveys: Sequence[LineSurvey], repeats: Repeats) -> None:
 
 
 def _unit_that_keeps_apart(surveys: Sequence[ImportProfile], repeats: Repeats) -> Precision | None:
-    """The coarsest unit in which the rows of the example have different times, if there is one."""
+    """Find the coarsest unit in which the rows of the example have different timestamps, if there is one."""
     times_ns: list[int] = []
     for reader in (survey.reader for survey in surveys):
         own_keys = [

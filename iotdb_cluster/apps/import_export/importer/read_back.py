@@ -64,7 +64,7 @@ def _ranges_of(times: Times) -> Iterator[tuple[int, int]]:
 
 
 class _Index:
-    """The distinct series and times of some points, with the stored values that were found for them."""
+    """Matches stored values to some points, by their distinct series and timestamps."""
 
     def __init__(self, points: Points) -> None:
         self.times, time_of = np.unique(points["time"], return_inverse=True)

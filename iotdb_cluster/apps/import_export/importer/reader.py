@@ -49,7 +49,7 @@ _GAPS_AMONG_STRINGS = frozenset(["\\N", " "])
 
 @dataclass(frozen=True, slots=True)
 class Values:
-    """The values of one type in a column. Rows of series with another type are null."""
+    """The converted values of one type in a column. The rows of series with another type are null."""
 
     column: ValueColumn
     reading: Reading
@@ -62,7 +62,7 @@ class Values:
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """The good rows of a batch."""
+    """The good rows of a batch, with their timestamps, keys and converted values."""
 
     batch: Batch
     places: NDArray[np.intp]
@@ -73,7 +73,7 @@ class Rows:
     values: Sequence[Values]
 
     def cells(self, column: ValueColumn) -> pa.Array:
-        """A column as the file has it."""
+        """Return the cells of a column in these rows, as the file has them."""
         cells = self.batch.columns[column.place]
         return cells if len(cells) == len(self.places) else cells.take(self.places)
 
@@ -84,6 +84,8 @@ class Rows:
 
 @dataclass(frozen=True, slots=True)
 class Readings:
+    """How the cells of one column are converted for each key."""
+
     distinct: Sequence[Reading | None]
     """None is for series without values."""
     of_key: NDArray[np.intp]
@@ -98,7 +100,10 @@ class Reader:
     def __init__(
         self, table: Table, layout: Layout, precision: Precision, tags: InfluxTags | None, *, is_descending: bool
     ) -> None:
-        """`tags` is given if the device columns have the measurement and the tags of InfluxDB."""
+        """Prepare to read a table.
+
+        `tags` is given if the device columns have the measurement and the tags of InfluxDB.
+        """
         self.tags = tags
         self.table = table
         self.layout = layout
@@ -123,7 +128,7 @@ class Reader:
         return format_timestamp(time, self.times.zone, self.precision)
 
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
-        """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""
+        """Yield all rows in file order. A row that cannot be read goes to `on_bad`, or else raises `UnreadableRow`."""
         self.times.rewind()
         header = self.table.header if isinstance(self.table, TextTable) else None
         fates = Counter(header.fates if header else ())
@@ -178,7 +183,7 @@ class Reader:
         raise UnreadableRow(f"{where} {reason}")
 
     def _keys(self, batch: Batch, faults: dict[int, str]) -> NDArray[np.intp]:
-        """The key of each row; -1 for a row that has none."""
+        """Find the position of each row's key. A row without a valid key gets -1, and an entry in `faults`."""
         places = (*self.columns.devices, *self.columns.series)
         if not places:
             return np.zeros(len(batch.columns[0]), np.intp)
@@ -295,7 +300,7 @@ def _good_rows_above(batch: Batch, bad_rows: Sequence[int], line: int) -> int:
 
 
 def are_no_dates(numbers: pa.Array) -> Mask:
-    """A DATE is a number such as 20240229. A spreadsheet's 45351 is none, and neither is 20240230."""
+    """True for each number that is not a valid DATE such as 20240229, for example 20240230 or a spreadsheet's 45351."""
     years, rest = np.divmod(numbers.fill_null(19700101).to_numpy().astype(np.int64), 10_000)
     months, days = np.divmod(rest, 100)
     month = ((years - 1970) * 12 + months - 1).astype("datetime64[M]")
@@ -305,13 +310,13 @@ def are_no_dates(numbers: pa.Array) -> Mask:
 
 
 def _cell_text(cells: pa.Array, row: int) -> str:
-    """A cell for a message. Arrow writes dates itself, because those of Python end with the year 9999."""
+    """Write a cell for a message. Arrow formats dates itself, because those of Python end with the year 9999."""
     cell = cells[row : row + 1]
     return str((cast_in_zone(cell, pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
 
 
 def all_rows(readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows, int, int]]:
-    """The rows of several files, each with how much is read then and how much there is."""
+    """Yield the rows of several files, each batch with its reader, the amount read so far and the total amount."""
     total, before = sum(each.table.size for each in readers), 0
     for reader in readers:
         for rows in reader.rows(on_bad):

@@ -30,12 +30,15 @@ _DEVICES_ASKED_MAX = 20
 
 
 class SeriesTypes:
-    """Sets the readings of all readers: the given type, or that of the existing series, or the detected one."""
+    """Chooses the type of each series, and tells the readers how to convert their cells.
+
+    A type that the user gives comes first, then that of the existing series, and then the detected one.
+    """
 
     def __init__(
         self, surveys: Sequence[ImportProfile], fields: Sequence[LineField], layout: Layout, session: Session | None
     ) -> None:
-        """`fields` are those of line protocol, and `layout` is that of the first file."""
+        """Choose all types. `fields` are those of line protocol, and `layout` is that of the first file."""
         self.of_fields: dict[str, str] = {}
         """The type of each series that lines write."""
         self.given_to_fields: set[str] = set()
@@ -125,7 +128,7 @@ class SeriesTypes:
             reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies)
 
     def _type_of(self, survey: ImportProfile, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
-        """The type of a series, empty if nothing shows it; and the remedy for a value that does not fit."""
+        """Return the type of a series, or "" if nothing shows it, and the advice for a value that does not fit."""
         series = column.series_of(survey.reader.keys[key])
         given = given_type(survey, column, key)
         there = self.existing.get(series)
@@ -164,7 +167,10 @@ class SeriesTypes:
         return name, f", the type of {path_text(series)} in the cluster. {advice}"
 
     def _decimal(self, layout: Layout, column: ValueColumn, found: ColumnSurvey, kinds: int, in_file: set[str]) -> str:
-        """The decimal mark of a series. If its numbers are all like 1.002, the other columns must agree on one."""
+        """Choose the decimal mark of a series.
+
+        If all its numbers are ambiguous, like 1.002, the other columns or the separator must decide.
+        """
         own = [mark for mark, shows in SHOWS_MARK.items() if kinds & shows]
         maybe = [mark for mark, bit in _MAYBE.items() if kinds & bit]
         if layout.decimal or own or len(maybe) != 1:
@@ -183,20 +189,20 @@ class SeriesTypes:
 
 
 def given_type(survey: ImportProfile, column: ValueColumn, key: int) -> str:
-    """The type that an option or the heading gives to a series; empty for none."""
+    """Return the type that an option or the heading gives to a series, or "" if there is none."""
     types, row = survey.reader.layout.types, survey.reader.keys[key]
     return types.get(column.series_of(row)) or types.get(name_of(row.measurement)) or column.given
 
 
 def _common_name(*names: str) -> str:
-    """The name of the type that numbers of these types share. Empty if one of them is no number."""
+    """Name the type that holds numbers of all these types. Returns "" if one of them is not a numeric type."""
     are_plain = all(name in DataType.__members__ for name in names)
     common = common_type([DataType[name] for name in names]) if are_plain else None
     return "" if common is None else common.name
 
 
 def _type_for_both(one: str, other: str) -> str:
-    """The type of a new series that two files have."""
+    """Choose the type of a new series that has different types in two files."""
     return _common_name(one, other) or max(one, other, key=_WIDTH.index)
 
 
@@ -206,7 +212,7 @@ def _is_narrower(name: str, other: str) -> bool:
 
 
 def _detected_types(survey: ImportProfile, column: ValueColumn) -> list[str]:
-    """For each key, the narrowest type that holds its values; empty if it has none."""
+    """Find the narrowest type that holds the values of each key. A key without values gets ""."""
     layout, of_key = survey.reader.layout, survey.kinds(column)
     if column.declared:
         return [column.declared if kinds else "" for kinds in of_key]
@@ -232,7 +238,10 @@ def _has_only_t_and_f(survey: ImportProfile, column: ValueColumn) -> bool:
 
 @lru_cache(maxsize=1024)
 def type_for(kinds: int, separator: str, decimal: str, whole: str = "DOUBLE") -> str:
-    """The narrowest type for strings of these kinds; empty if none is a value. `whole` is that of small integers."""
+    """Find the narrowest type for strings of these kinds, or "" if none of them is a value.
+
+    `whole` is the type of small integers.
+    """
     if kinds & kind.TEXT or unit_count(kinds) > 1:
         return "TEXT"
     if kinds & kind.BOOLEAN:
@@ -254,12 +263,12 @@ def type_for(kinds: int, separator: str, decimal: str, whole: str = "DOUBLE") ->
 
 
 def unit_count(kinds: int) -> int:
-    """The number of units among these kinds. Having no unit counts as one."""
+    """Count the units among these kinds. Having no unit counts as one unit."""
     return (kinds // kind.NO_UNIT).bit_count()
 
 
 def _marks_in(survey: ImportProfile) -> set[str]:
-    """The decimal marks that the numbers of a file certainly have."""
+    """Find the decimal marks that the numbers of a file certainly have."""
     layout = survey.reader.layout
     all_kinds = {kinds for found in survey.columns.values() for kinds in np.unique(found.kinds).tolist()}
     numbers = [kinds for kinds in all_kinds if type_for(kinds, layout.separator, layout.decimal) == "DOUBLE"]
@@ -281,7 +290,7 @@ def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
 
 
 def paths_to_list(series: set[str]) -> list[str]:
-    """A few paths that all of these series are below."""
+    """Choose a few paths that all of these series are below, so that few queries list them all."""
     devices = sorted({split_series(each)[0] for each in series})
     return devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
 
@@ -297,7 +306,7 @@ def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType
 
 
 def type_change(series: str, present: DataType, wanted: str) -> str:
-    """The advice for a series that does not take values of the wanted type."""
+    """Word the advice for a series that does not accept values of the wanted type."""
     if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
         return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"
     return 'For another type, see "Change a type" in docs/corrections.md'

@@ -26,14 +26,17 @@ class _Statement(NamedTuple):
 
 
 class SeriesUnits:
-    """The units of one import. A unit that a series has is never replaced.
+    """Checks and stores the units of one import. A unit that a series already has is never replaced.
 
     Two well-known units that differ, such as °C and °F, refuse the import. Other spellings only get a note, because
     they may mean the same.
     """
 
     def __init__(self, session: Session | None) -> None:
-        """Only a session in the current dialect lists attributes. It is not used unless a file states a unit."""
+        """Use `session` to look up and store units, but only if a file states one.
+
+        It must be in the current dialect, because the 2020 dialect does not list attributes.
+        """
         self._session = session
         self._new: dict[str, str] = {}
         """By series: the units that the cluster lacks."""
@@ -93,7 +96,7 @@ class SeriesUnits:
 
 
 def _units_of(survey: ImportProfile) -> Iterator[tuple[str, str]]:
-    """Each series of numbers with its unit: that in its cells, as in `20.5 °C`, or that in the row of units."""
+    """Yield each numeric series with the unit from its cells, as in `20.5 °C`, or from the row of units."""
     reader = survey.reader
     for column, found in survey.columns.items():
         in_row = reader.layout.unit_at(column.place)

@@ -25,14 +25,17 @@ _MARK = re.compile(r"\s*\d+(\W?)")
 
 
 def date_form_in(lines: Sequence[str]) -> str:
-    """The form of dates that these lines state, such as `dd.mm.yyyy`. Empty for none, and for several orders."""
+    """Find the date pattern that these lines state, such as `dd.mm.yyyy`.
+
+    Returns "" if they state no order, or several.
+    """
     text = "\n".join(lines)
     found = [each[0] for form in _FORMS.values() if (each := form.search(text))]
     return found[0] if len(found) == 1 else ""
 
 
 def stated_order(statement: str, texts: pa.Array) -> str:
-    """The order that a statement names, if the first times of the file match it. Otherwise empty."""
+    """Return the order of day, month and year that a statement names, or "" unless the first dates match it."""
     for order, form in _FORMS.items():
         if found := form.search(statement):
             return order if _have_mark(texts, found["mark"]) and _fits_best(texts, order) else ""
@@ -40,13 +43,19 @@ def stated_order(statement: str, texts: pa.Array) -> str:
 
 
 def _have_mark(texts: pa.Array, mark: str) -> bool:
-    """A form without a mark, such as `ddmmyy`, names only the order."""
+    """True if most dates have this mark between their parts.
+
+    A pattern without a mark, such as `ddmmyy`, fits any date.
+    """
     marks = [found[1] for text in texts.drop_null().to_pylist() if (found := _MARK.match(text))]
     return not mark or 2 * marks.count(mark) > len(marks)
 
 
 def _fits_best(texts: pa.Array, order: str) -> bool:
-    """False if more dates exist in another order. With `dd/mm/yyyy`, 4/25/2024 shows that 4/10/2024 is in April."""
+    """True unless another order makes more of the dates valid.
+
+    Even under the heading `dd/mm/yyyy`, 4/25/2024 shows that 4/10/2024 is in April.
+    """
     parts = moments_of(texts)
     counts = {each: int(local_times(parts, each, Precision.MS, range(1, 9999))[1].sum()) for each in ORDERS}
     return counts[order] == max(counts.values())

@@ -43,7 +43,7 @@ _NO_STATEMENT = re.compile(r"\W*(?:n/?a|none|unknown|(?:lo[ck]al|system|device).
 
 
 def mentions_in(lines: Sequence[str]) -> list[str]:
-    """The lines that name a zone or an offset."""
+    """Find the lines that name a time zone or an offset."""
     found = []
     for line in lines:
         text = line[:_LINE_MAX_CHARACTERS].strip()
@@ -81,7 +81,7 @@ def _agrees(mention: str, moments: Sequence[datetime], zone: str) -> bool:
 
 
 def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
-    """For each offset and abbreviation in a text, whether these local times have it."""
+    """Yield for each offset and abbreviation in a text whether it agrees with these local times."""
     offsets = {each.utcoffset() for each in moments}
     for found in _LABELLED_OFFSET.finditer(text):
         yield offsets == {_offset_of(found)}
@@ -99,7 +99,10 @@ def _verdicts(text: str, moments: Sequence[datetime]) -> Iterator[bool]:
 
 
 def _label_agrees(value: str, moments: Sequence[datetime], zone: str) -> bool:
-    """For the value of a label such as `Time Zone`: a number of hours, a city, or a name such as `Pacific Time`."""
+    """True if the value of a label such as `Time Zone` agrees with the zone of these moments.
+
+    The value may be a number of hours, a city, or a name such as `Pacific Time`.
+    """
     if amount := re.fullmatch(_AMOUNT, value):
         return {each.utcoffset() for each in moments} == {_offset_of(amount)}
     if _NO_STATEMENT.fullmatch(value) or zone.rpartition("/")[2].replace("_", " ").lower() in value.lower():
@@ -119,7 +122,7 @@ def _offset_of(found: re.Match[str]) -> timedelta:
 
 
 def _seasons(moments: Sequence[datetime]) -> list[datetime]:
-    """January and July in the zone and the year of the first moment."""
+    """Return a day in January and one in July, in the zone and the year of the first moment."""
     return [moments[0].replace(month=month, day=15) for month in (1, 7)]
 
 

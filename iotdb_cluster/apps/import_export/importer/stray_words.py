@@ -21,7 +21,7 @@ _VALUES_PER_STRAY = 9
 
 @dataclass(slots=True)
 class _Mixture:
-    """What all files have for one series."""
+    """The numbers and words that all files together have for one series."""
 
     name: str
     """What --types calls it."""
@@ -48,7 +48,7 @@ class _Mixture:
 
 
 def check_words(surveys: Sequence[ImportProfile], existing: Collection[str]) -> None:
-    """Raise `ValueRefused` if only a few words keep a new series without a given type from being one of numbers."""
+    """Raise `ValueRefused` if a new series without a given type would become TEXT only because of a few words."""
     spoiled = [each for each in _mixtures(surveys, existing) if each.is_spoiled]
     if not spoiled:
         return
@@ -95,7 +95,7 @@ def _mixtures(surveys: Sequence[ImportProfile], existing: Collection[str]) -> Co
 
 
 def _detected(survey: ImportProfile) -> Iterator[tuple[ValueColumn, int, int]]:
-    """The column, the key and the kinds of each series whose type follows from its strings."""
+    """Yield the column, the key and the kinds of each series whose type is detected from its strings."""
     if survey.reader.layout.form == TOOL:
         return  # The tool marks strings by quotes, so they are meant as strings.
     for column in survey.columns:

@@ -30,7 +30,7 @@ NOTE_ON_1970 = "there are times in 1970. If the numbers have another unit, pass 
 
 
 def summarise(survey: ImportProfile) -> Layout:
-    """A copy of the reader's layout with everything filled in."""
+    """Return a copy of the reader's layout, completed with the counts, types, notes and first rows."""
     reader = survey.reader
     layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
     layout.notes = list(map(printable, layout.notes))
@@ -122,7 +122,7 @@ def _notes(survey: ImportProfile, column: ValueColumn, cases: set[tuple[Reading 
 
 
 def _preview(reader: Reader) -> dict[str, list[Any]]:
-    """The first rows as strings. A gap is empty."""
+    """Format the first rows as they will be stored, with a string for each cell. A gap is an empty string."""
     rows = next(reader.rows(ignore_row), None)
     if rows is None:
         return {}

@@ -27,6 +27,8 @@ _WORD_CHARACTERS_MAX = 40
 
 @dataclass(slots=True)
 class ColumnSurvey:
+    """What one pass has found about the cells of a column, mostly for each key."""
+
     kinds: Kinds = field(default_factory=lambda: np.zeros(0, np.uint64))
     """For each key, the union of the kinds of its cells. In a column with a declared type, any value is `TEXT`."""
     units: list[str] = field(default_factory=list)
@@ -46,6 +48,8 @@ class ColumnSurvey:
 
 @dataclass(slots=True)
 class ImportProfile:
+    """What one pass has found about a table: its rows, time range, order, and the kinds of values in each column."""
+
     reader: Reader
     id_columns: Sequence[IdColumn]
     columns: dict[ValueColumn, ColumnSurvey] = field(init=False)
@@ -97,7 +101,7 @@ class ImportProfile:
             self._take_cells(rows, keys, row_counts, column, found)
 
     def kinds(self, column: ValueColumn) -> list[int]:
-        """For each key of the reader, the union of the kinds of its cells in a column."""
+        """Return for each key of the reader the union of the kinds of its cells in a column."""
         self._cover_keys(self.columns[column])
         return list(self.columns[column].kinds.tolist())
 

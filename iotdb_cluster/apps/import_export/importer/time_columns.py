@@ -77,7 +77,7 @@ def is_time_name(heading: str) -> bool:
 
 
 def advice_on_start(layout: Layout) -> str:
-    """What to do if the numbers of a file count from the start of a measurement."""
+    """Word the advice for a file whose numbers may count from the start of a measurement."""
     advice = "If the numbers count from a start, pass --start-time"
     try:
         parse_time(layout.time_above, UTC)
@@ -121,7 +121,10 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
 
 
 def _after_start(layout: Layout, free: list[int], likely: list[int], content: Callable[[int], Content]) -> list[int]:
-    """The column that `start_time` completes. The first column comes last, because it may only number the rows."""
+    """Choose the time column of a file that has a `start_time`.
+
+    The first column is the last choice, because it may only number the rows.
+    """
     counting = [at for at in likely if content(at) is Content.NUMBER]
     if layout.time_format in ELAPSED_UNITS_NS:
         return [*counting, *free][:1]
@@ -169,7 +172,10 @@ def _by_content(
 def _with_clock(
     date: int, headings: Sequence[str], sample: Sequence[pa.Array], free: list[int], content: Callable[[int], Content]
 ) -> Iterator[list[int]]:
-    """A column of dates with those that have its time of day. A daily table may have others, such as the sunrise."""
+    """Yield a column of dates together with the columns that may have its time of day, the likeliest first.
+
+    A daily table may have other times of day, such as the sunrise.
+    """
     repeats = len(sample[date].unique()) < len(sample[date])
     clocks = sorted((at for at in free if content(at) is Content.CLOCK), key=lambda at: (abs(at - date), at < date))
     yield from ([date, at] for at in clocks if _CLOCK_NAME.fullmatch(headings[at]))
@@ -191,7 +197,7 @@ def _with_clock(
 
 
 def _calendar_columns(headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
-    """Neighbouring columns with year, month and day, or year and day of the year, and the time of day after them."""
+    """Find columns with year, month and day, or with year and day of the year, and those with the time of day."""
     for at in free[:20]:
         day = next((place for place in free[:20] if _is_day_of_year(at, place, headings, sample)), None)
         if day is not None:
@@ -215,7 +221,7 @@ def _is_day_of_year(year: int, day: int, headings: Sequence[str], sample: Sequen
 
 
 def day_of_year_pattern(places: Sequence[int], headings: Sequence[str], sample: Sequence[pa.Array]) -> str:
-    """The format of time columns that begin with a year and its day; empty for others."""
+    """Return the format of time columns that begin with a year and its day, or "" for other columns."""
     if len(places) < 2 or not _is_day_of_year(places[0], places[1], headings, sample):
         return ""
     clocks = places[2:]
@@ -224,7 +230,7 @@ def day_of_year_pattern(places: Sequence[int], headings: Sequence[str], sample: 
 
 
 def _clock_pattern(heading: str, column: pa.Array) -> str:
-    """The format of a column that has the whole time of day, as 13:30 or as 1330; empty for others."""
+    """Return the format of a column that has the whole time of day, as 13:30 or as 1330, or "" for other columns."""
     texts = first_texts(column)
     for pattern, form in ((r"\d\d?:\d\d", "%H:%M"), (r"\d\d?:\d\d:\d\d", "%H:%M:%S")):
         if texts and all(re.fullmatch(pattern, text) for text in texts):
@@ -241,7 +247,10 @@ def _clock_pattern(heading: str, column: pa.Array) -> str:
 
 
 def _clock_columns(first: int, headings: Sequence[str], sample: Sequence[pa.Array], free: list[int]) -> list[int]:
-    """The columns with hour, minute and second that begin at a position. Small numbers need a heading to be a time."""
+    """Find the columns with hour, minute and second, starting at position `first`.
+
+    Small numbers count as a time only under a fitting heading.
+    """
     places = []
     for at, (name, highest) in enumerate(_CLOCK_PARTS, first):
         is_named = at in free and re.fullmatch(rf"(?:{name})(?:[\W_].*)?", headings[at], re.IGNORECASE)
@@ -278,7 +287,10 @@ def content_of(column: pa.Array, heading: str) -> Content:
 
 
 def are_excel_days(numbers: Sequence[float], heading: str) -> bool:
-    """Such numbers could also be seconds since midnight or since a start, which are whole or have short fractions."""
+    """True if numbers are probably the days of a spreadsheet.
+
+    They could also be seconds since midnight or since a start, but those are whole or have short fractions.
+    """
     has_long_fractions = any(round(number, 3) != number for number in numbers)
     is_likely = re.search("dat(e|um)", heading, re.IGNORECASE) or (has_long_fractions and TIME_WORD.search(heading))
     return bool(is_likely) and all(int(number) in _EXCEL_DAYS for number in numbers)

@@ -103,7 +103,10 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
 
 
 def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descending: bool = False) -> TimeReader:
-    """A reader for the times of a file whose layout is complete; raises `ValueRefused`."""
+    """Make a reader for the timestamps of a file whose layout is complete.
+
+    Raises `ValueRefused` for a bad start time.
+    """
     reader = TimeReader(zone, layout.time_format, precision, RepeatedHours(is_descending), year=layout.year)
     if layout.start_time:
         start = TimeReader(zone, "ymd", precision)
@@ -119,7 +122,7 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
 
 
 def time_cells(layout: Layout, columns: Sequence[pa.Array]) -> list[pa.Array]:
-    """The time columns among all columns. A clock under a heading such as `hhmm` gets its leading zeros."""
+    """Pick the time columns from all columns. A time of day under a heading such as `hhmm` gets its leading zeros."""
     places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
     cells = [columns[place] for place in places]
     compact = COMPACT_CLOCK_NAME.search(layout.headings[places[-1]])
@@ -180,7 +183,7 @@ def _check_only_time(layout: Layout, places: Sequence[int], sample: Sequence[pa.
 
 
 def _find_use_of_start(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
-    """The start is the date of times of day, or the moment from which numbers count."""
+    """Decide whether `start_time` is the date for times of day, or the moment from which numbers count."""
     layout.has_only_clock = len(columns) == 1 and content_of(columns[0], heading) is Content.CLOCK
     if not layout.has_only_clock:
         _find_elapsed_unit(layout, heading, columns)
@@ -206,7 +209,7 @@ def _find_elapsed_unit(layout: Layout, heading: str, columns: Sequence[pa.Array]
 
 
 def zone_notes(layout: Layout) -> list[str]:
-    """A note if local times are not read in the zone that the lines above the table state."""
+    """Return a note if local times are not read in the zone that the lines above the table state."""
     if not layout.zone_above or not layout.has_local_times or _exact_zone(layout.zone_above) == layout.time_zone:
         return []
     stated = f"the file states the zone '{layout.zone_above}'"
@@ -214,7 +217,10 @@ def zone_notes(layout: Layout) -> list[str]:
 
 
 def _exact_zone(stated: str) -> str:
-    """Empty unless the text is only a place or an offset. `CET` and `(UTC+01:00) Berlin` leave summer time open."""
+    """Return the zone that a text names if the text is only a place or an offset, and otherwise "".
+
+    `CET` and `(UTC+01:00) Berlin` do not count, because they leave open whether summer time applies.
+    """
     if "/" not in stated and not _OFFSET.fullmatch(stated) and not re.fullmatch(r"[-+]\d\d:?\d\d", stated):
         return ""
     try:
@@ -224,7 +230,7 @@ def _exact_zone(stated: str) -> str:
 
 
 def _zone_in(heading: str, default: str, file: str) -> str:
-    """The zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`; empty for none."""
+    """Find the zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`. Returns "" if there is none."""
     if found := _OFFSET.search(heading):
         return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
     for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):

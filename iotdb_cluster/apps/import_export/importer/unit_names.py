@@ -26,7 +26,7 @@ _OF_TIME = re.compile(r"UTC|GMT|dd\W?mm|mm\W?dd", re.IGNORECASE)
 
 
 def units_among(rows: Sequence[Sequence[str]]) -> list[str]:
-    """For each column, its cell in the row of units. `rows` lie between the headings and the data.
+    """Find the row of units among the `rows` between the headings and the data, and return its cell for each column.
 
     Other such rows have types, names or serial numbers. The row of units has a label, or a well-known unit.
     """
@@ -42,12 +42,12 @@ def are_same(unit: str, other: str) -> bool:
 
 
 def are_different(unit: str, other: str) -> bool:
-    """True only for well-known units. `rel. %` and `%RH` are neither known to be the same nor to be different."""
+    """True if two well-known units differ. `rel. %` and `%RH` are known neither to be the same nor to be different."""
     return _is_known(unit) and _is_known(other) and not are_same(unit, other)
 
 
 def bare_unit(cell: str) -> str:
-    """The unit in a cell, without its brackets. Empty for a string that cannot be one."""
+    """Return the unit in a cell without its brackets, or "" for a string that cannot be a unit."""
     bare = re.sub(r"^\[(.*)\]$|^\(([^()]*)\)$", r"\1\2", cell.strip()).strip()
     return bare if len(bare) <= _UNIT_MAX_CHARACTERS and bare.isprintable() else ""
 

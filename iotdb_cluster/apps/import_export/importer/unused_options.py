@@ -32,7 +32,10 @@ _OF_POINTS = {
 
 
 def check_options(options: ImportOptions, layouts: Sequence[Layout]) -> None:
-    """Add a note for each option that a file does not use. Raises `ValueRefused` if that concerns the points of all."""
+    """Add a note for each option that does not apply to a file.
+
+    Raises `ValueRefused` if an option that would change the points applies to none of the files.
+    """
     for name, (flag, formats) in (_OF_SPELLING | _OF_POINTS).items():
         if not getattr(options, name):
             continue

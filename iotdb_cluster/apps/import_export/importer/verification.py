@@ -31,7 +31,7 @@ _ROUNDED = MISSING - 1
 
 @dataclass(slots=True)
 class Verdict:
-    """Numbers of distinct points. Points that only the cluster has do not count."""
+    """The result of a comparison, in numbers of distinct points. Points that only the cluster has do not count."""
 
     equal: int = 0
     missing: int = 0
@@ -51,6 +51,8 @@ def verify(job: ImportJob, session: Session, on_progress: Callable[[Progress], N
 
 
 class _Comparison:
+    """Reads the points of a job back from the cluster in batches, and counts how they compare."""
+
     def __init__(self, job: ImportJob, session: Session, on_progress: Callable[[Progress], None]) -> None:
         self._job = job
         self._plan = job.accepted_plan()

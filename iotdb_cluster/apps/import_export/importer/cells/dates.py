@@ -70,7 +70,7 @@ _ENOUGH_DATES = 40
 
 
 def moments_of(texts: pa.Array) -> pa.StructArray:
-    """The parts of each text that is a date, with or without a time of day; null for other texts."""
+    """Split each text that is a date, with or without a time of day, into its parts. Other texts give null."""
     parts = pc.extract_regex(texts, _MOMENT)
     for pattern, replacement in _REWRITES:
         if not parts.null_count:
@@ -88,7 +88,10 @@ def has_clock(parts: pa.StructArray) -> NDArray[np.bool_]:
 def local_times(
     parts: pa.StructArray, order: str, precision: Precision, years: range
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """The local times of moments, and a mask of those that exist. `order` is for dates that do not show theirs."""
+    """Convert the parts of dates to local times, and return a mask of those that are valid.
+
+    `order` applies to the dates that do not show their own order.
+    """
     first, third = _numbers(parts, "first"), _numbers(parts, "third")
     second, is_named = _months(parts)
     first_digits, third_digits = (pc.utf8_length(_texts(parts, name)).to_numpy() for name in ("first", "third"))
@@ -118,7 +121,10 @@ def local_times(
 
 
 def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_], NDArray[np.bool_]]:
-    """The offsets of moments from UTC, a mask of those that have one, and a mask of those without an unknown zone."""
+    """Return the UTC offsets of moments in seconds, a mask of those that have one, and a mask of those that are valid.
+
+    A moment is invalid if its zone is unknown, or if its offset is a day or more.
+    """
     minutes = _numbers(parts, "offset_hour") * 60 + _numbers(parts, "offset_minute")
     named = _looked_up(_texts(parts, "zone"), {"": 0, **ZONE_HOURS})
     has_sign = ~_is(parts, "sign", "")
@@ -129,7 +135,10 @@ def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool
 
 
 def order_of(pieces: Iterable[pa.Array]) -> str:
-    """The order of the dates in a column, which is read until that is certain. Raises `ValueRefused` if it never is."""
+    """Find the order of day, month and year in a column, reading only until it is certain.
+
+    Raises `ValueRefused` if the whole column leaves it open.
+    """
     dates: dict[tuple[int, int, int], str] = {}
     for texts in pieces:
         parts = moments_of(texts)
@@ -170,7 +179,7 @@ def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:
 
 
 def _months(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-    """The middle part of dates as numbers, and a mask of those that were names."""
+    """Return the middle part of each date as a number, and a mask of those that were the names of months."""
     texts = _texts(parts, "second")
     is_name = pc.utf8_is_alpha(texts)
     if not pc.any(is_name).as_py():

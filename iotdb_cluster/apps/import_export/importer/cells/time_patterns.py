@@ -41,7 +41,10 @@ class PatternReader:
         self._last: dict[Hashable, datetime] = {}
 
     def moment_of(self, text: str, device: Hashable) -> datetime | None:
-        """None if the text is no time of this pattern. The result has a zone only if the text has one."""
+        """Parse a text, or return None if it does not match the pattern.
+
+        The result has a zone only if the text has one.
+        """
         text, days_later = self._with_usual_clock(text.strip())
         try:
             if self._has_year:
@@ -53,7 +56,10 @@ class PatternReader:
             return None
 
     def _with_usual_clock(self, text: str) -> tuple[str, int]:
-        """The text with the leading zeros of a compact clock and 00:00 for 24:00, and the days to add for that."""
+        """Add the leading zeros of a compact time of day, and replace 24:00 by 00:00.
+
+        Returns the new text, and the number of days to add.
+        """
         parts = text.split()
         if self._clock_place is None or len(parts) != len(self._parts):
             return text, 0

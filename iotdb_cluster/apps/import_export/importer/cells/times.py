@@ -101,13 +101,13 @@ class TimeReader:
     _days: DayCounter | None = None
 
     def rewind(self) -> None:
-        """The next piece is the first one of the file again."""
+        """Start again, so that the next piece counts as the first one of the file."""
         self.hours.rewind()
         self._patterns = None
         self._days = None
 
     def read_columns(self, columns: list[pa.Array], devices: pa.Array | None = None) -> tuple[Times, Mask]:
-        """As `read`, for one or more columns of any type."""
+        """Read timestamps as `read` does, but from one or more columns of any type."""
         first = columns[0]
         if len(columns) > 1 or not (pa.types.is_timestamp(first.type) or pa.types.is_date(first.type)):
             return self.read(as_texts(columns), devices)
@@ -117,7 +117,7 @@ class TimeReader:
         return self._utc(times, devices) if self.is_local else times, bad
 
     def read(self, texts: pa.Array, devices: pa.Array | None = None) -> tuple[Times, Mask]:
-        """The time of each text, and a mask of the texts that are no times."""
+        """Convert texts to timestamps, and return a mask of the texts that are not timestamps."""
         if self.start is not None:
             return self._since(self.start, texts)
         if self.first_day is not None:
@@ -181,7 +181,10 @@ class TimeReader:
         return start + np.where(fits, steps, 0).astype(np.int64), ~fits
 
     def _excel_days(self, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
-        """Few decimals cannot hold a time exactly: 45365.416667 is the whole minute or second that rounds to it."""
+        """Read the day numbers of a spreadsheet.
+
+        Few decimals cannot hold a time exactly: 45365.416667 is the whole minute or second that rounds to it.
+        """
         parts = pc.extract_regex(texts, r"^\s*(?P<days>\d{1,5})(?:[.,](?P<fraction>\d+))?\s*$")
         days, fraction = (pc.struct_field(parts, name).fill_null("") for name in ("days", "fraction"))
         number = pc.binary_join_element_wise("0", days, ".", fraction, "").cast(pa.float64()).to_numpy()
@@ -218,7 +221,7 @@ class TimeReader:
         return _YEARS_NS if self.precision is Precision.NS else _YEARS
 
     def scaled(self, numbers: NDArray[Any]) -> tuple[Times, Mask]:
-        """Whole numbers as times, and a mask of those that do not fit. Those become 0."""
+        """Convert whole numbers to the cluster's unit, and return a mask of those that do not fit. Those become 0."""
         given, wanted = UNITS.get(self.form, 1_000), self.precision.per_second
         self.has_numbers |= bool(len(numbers))
         factor, divisor = max(1, wanted // given), max(1, given // wanted)
@@ -229,7 +232,10 @@ class TimeReader:
         return times, too_large
 
     def _exact(self, parts: pa.Array) -> tuple[Times, Mask]:
-        """The same for numbers with a fraction. A floating-point number could not hold nanoseconds."""
+        """Convert numbers with a fraction as `scaled` does.
+
+        It uses integers, because a float could not hold nanoseconds.
+        """
         times, too_large = self.scaled(pc.struct_field(parts, "whole").cast(pa.uint64()).to_numpy())
         digits = pc.utf8_rpad(pc.struct_field(parts, "fraction").fill_null(""), 9, "0")
         billionths = pc.utf8_slice_codeunits(digits, 0, 9).cast(pa.int64()).to_numpy()
@@ -243,7 +249,7 @@ class TimeReader:
 
 
 def parse_time(text: str, zone: tzinfo, precision: Precision = Precision.MS) -> int:
-    """One time; raises `ValueError`. A whole number is one already, in the unit of the cluster."""
+    """Parse one timestamp, or raise `ValueError`. A whole number is taken as a timestamp in the cluster's unit."""
     times, bad = TimeReader(zone, precision.value, precision).read(pa.array([text], pa.string()))
     if bad[0]:
         raise ValueError(f"'{text[:60]}' {not_a_time(precision)}")

@@ -19,12 +19,15 @@ _ANY_DAY = "2000-01-01"
 
 
 def likely_steps(steps_ms: Times) -> Times:
-    """The steps that tell the order of a file. From 14:00 to 12:00 is rather 2 hours back than 22 hours ahead."""
+    """Choose the likelier direction of each step between times of day, which tells the order of a file.
+
+    From 14:00 to 12:00 is more likely 2 hours back than 22 hours ahead.
+    """
     return (steps_ms + _LIKELY_BACK_MAX_MS) % _DAY_MS - _LIKELY_BACK_MAX_MS
 
 
 class DayCounter:
-    """Reads the times of one file in its order. The first row of each device is on `first_day`."""
+    """Adds dates to the times of day of one file, in file order. The first row of each device is on `first_day`."""
 
     def __init__(self, first_day: date, *, is_descending: bool) -> None:
         self._first_day = np.datetime64(first_day)
@@ -33,7 +36,7 @@ class DayCounter:
         """For each device, its last time since the start of the first day."""
 
     def with_dates(self, clocks: pa.Array, devices: Sequence[Hashable]) -> pa.Array:
-        """Each time of day after its date. Any other text becomes empty."""
+        """Put the date before each time of day. Any other text becomes empty."""
         clocks = pc.utf8_trim_whitespace(clocks)
         moments = moments_of(pc.binary_join_element_wise(_ANY_DAY, clocks, " "))
         times, is_time = local_times(moments, "ymd", Precision.MS, range(1, 9999))

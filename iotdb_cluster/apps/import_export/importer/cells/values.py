@@ -115,9 +115,10 @@ class Reading:
 
 
 def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kinds:
-    """The kind of each string; 0 for null. `units` has the units of the column so far, and gets new ones.
+    """Classify each string by its kind bits; null gets 0.
 
-    A column has few shapes, such as 11.1 for both 20.5 and 19.7, so only those are looked at one by one.
+    `units` has the units of the column so far, and new ones are appended to it. A column has few shapes, such as 11.1
+    for both 20.5 and 19.7, so only those are looked at one by one.
     """
     shapes = _shapes(texts).dictionary_encode()
     found = []
@@ -144,7 +145,7 @@ def are_given_marks(texts: pa.Array, no_value: Sequence[str]) -> Mask:
 
 
 def _pattern_of(mark: str) -> str:
-    """-999 stands for -999.0, too."""
+    """Make a regular expression for a placeholder. A whole number such as -999 also matches -999.0."""
     number = re.fullmatch(r"(-?\d+)(?:[.,]0+)?", mark)
     return rf"{number[1]}(?:[.,]0*)?" if number else re.escape(mark)
 
@@ -166,7 +167,7 @@ def _shapes(texts: pa.Array) -> pa.Array:
 
 @lru_cache(maxsize=4096)
 def _kind_of(text: str) -> tuple[int, str]:
-    """The kind of a string, and its unit."""
+    """Return the kind bits of a string, and its unit."""
     lower = text.lower()
     if lower in NO_VALUE or _ERROR_VALUE.fullmatch(lower):
         return MARK, ""
@@ -198,7 +199,10 @@ def has(kinds: Kinds, some: int) -> Mask:
 
 
 def values_of(texts: pa.Array, arrow: pa.DataType, reading: Reading, no_value: Sequence[str]) -> tuple[pa.Array, Mask]:
-    """Strings as numbers or booleans with nulls for gaps, and a mask of those that are no values of the type."""
+    """Convert strings to numbers or booleans, with nulls for gaps.
+
+    Also returns a mask of the strings that do not fit the type.
+    """
     values, bad = None, np.zeros(len(texts), np.bool_)
     if not no_value and reading.decimal == ".":
         values = cast_or_none(texts, arrow)
@@ -238,7 +242,7 @@ def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:
 
 
 def mask_of(booleans: pa.Array) -> Mask:
-    """Booleans of Arrow for numpy. Null is False."""
+    """Convert Arrow booleans to a numpy mask. Null becomes False."""
     found: Mask = booleans.fill_null(False).to_numpy(zero_copy_only=False)
     return found
 

@@ -23,7 +23,7 @@ TYPE_NAMES = tuple(STORED_AS)
 
 @dataclass(slots=True)
 class LineField:
-    """The values of one type that one field has below one head."""
+    """One field of one measurement and set of tags, with one type of values."""
 
     database: str
     head: str
@@ -85,10 +85,13 @@ class LineFields:
 
 
 class Targets:
-    """How the fields are stored. Each array has an item for each of `fields`."""
+    """The series and types in which the fields of line protocol are stored. Each array has one item per field."""
 
     def __init__(self, fields: list[LineField], types: Mapping[str, str], given: Collection[str], names: Names) -> None:
-        """`types` has the type of each series, and `given` the series whose type an option names."""
+        """Build the arrays.
+
+        `types` has the type of each series, and `given` has the series whose type an option names.
+        """
         paths = [field.series for field in fields]
         stored = [types.get(path, field.type_name) for path, field in zip(paths, fields, strict=True)]
         self.fields = fields

@@ -29,14 +29,20 @@ _STATISTICS = "_internal"
 
 
 class LineFile:
-    """A prefix takes the place of the database that the file names."""
+    """A file of line protocol, which is parsed once and can then be read any number of times.
+
+    A prefix takes the place of the database that the file names.
+    """
 
     times: LineTimes
 
     def __init__(
         self, path: Path, parsed: Path, layout: Layout, fields: LineFields, paths: CollectorPaths, *, skip_bad: bool
     ) -> None:
-        """`parsed` is a temporary file. Without `skip_bad`, a line that cannot be read raises `UnreadableRow`."""
+        """Prepare to parse `path` into the temporary file `parsed`.
+
+        Without `skip_bad`, a line that cannot be read raises `UnreadableRow`.
+        """
         self.layout = layout
         self.size = path.stat().st_size
         self.fates: Fates = Counter()

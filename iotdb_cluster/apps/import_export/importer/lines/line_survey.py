@@ -21,6 +21,8 @@ from iotdb_cluster.types.schema import DataType
 
 
 class LineSurvey:
+    """What one pass has found about a file of line protocol: its rows, time range, fields and refusals."""
+
     def __init__(self, source: LineSource) -> None:
         self.source = source
         self.rows = 0

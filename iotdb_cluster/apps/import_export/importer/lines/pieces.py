@@ -36,6 +36,8 @@ _LINES_LOOKED_AT = 50
 
 
 class LineChunk(NamedTuple):
+    """Consecutive whole lines of a file that all go to one database and retention policy."""
+
     data: bytes
     start: int
     """Its position in the file."""
@@ -45,7 +47,7 @@ class LineChunk(NamedTuple):
 
 
 class Pieces:
-    """One pass over a file."""
+    """Cuts a file into chunks of lines in one pass, and counts the lines that hold no points."""
 
     def __init__(self, path: Path, size: int) -> None:
         self.fates: Fates = Counter()

@@ -18,12 +18,18 @@ _NS_MAX = 2**63 - 1
 
 
 class LineTimes:
-    """`read` gives all lines of the file, with the timestamps as they are written."""
+    """Converts the timestamps of a file of line protocol to nanoseconds.
+
+    `read` yields all lines of the file, with their timestamps as they are written.
+    """
 
     def __init__(
         self, unit: str, precision: Precision, fields: LineFields, read: Callable[[], Iterable[Cells]], *, is_sure: bool
     ) -> None:
-        """Unless the unit `is_sure`, lines are refused if their times look like recent ones in a coarser unit."""
+        """Prepare to convert from `unit`.
+
+        Unless the unit `is_sure`, lines are refused if their timestamps look like recent ones in a coarser unit.
+        """
         self.guessed_units_ns: set[int] = set()
         """The smallest and the largest unit of each batch so far."""
         self._unit = unit

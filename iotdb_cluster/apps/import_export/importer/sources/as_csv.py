@@ -9,7 +9,10 @@ from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_B
 
 
 def csv_chunks(rows: Iterable[Sequence[str]], spool: Spool, name: str) -> Iterator[bytes]:
-    """Sparse rows can be far larger as CSV, so they count as unpacked."""
+    """Write rows as chunks of CSV.
+
+    The output counts against the limit on unpacked bytes, because sparse rows can be far larger as CSV.
+    """
     out = io.StringIO()
     writer = csv.writer(out)
     for row in chain(rows, [None]):

@@ -109,7 +109,10 @@ def chunks_of(file: IO[bytes]) -> Iterator[bytes]:
 
 
 def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
-    """The files that a path stands for. `member` is a pattern for those in zip archives."""
+    """List the files that a path stands for, unpacking any archives.
+
+    `member` is a pattern for the files in zip archives.
+    """
     if path == STANDARD_INPUT:
         path = spool.write(chunks_of(sys.stdin.buffer))
     elif path.is_dir():

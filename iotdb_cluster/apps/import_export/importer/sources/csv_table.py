@@ -37,7 +37,7 @@ NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD
 
 
 class Section(NamedTuple):
-    """Whole records between two positions of a file."""
+    """A range of bytes in a file that holds whole records, with the number of its first line."""
 
     start: int
     end: int
@@ -56,7 +56,7 @@ class CsvTable:
         unit: str,
         sections: Sequence[Section] = (),
     ) -> None:
-        """Without `sections`, the table reaches to the end of the file."""
+        """Prepare to read the given `sections`, or else everything from the first data line to the end of the file."""
         self._sections = sections or [
             Section(start_of_line(path, header.data_line), path.stat().st_size, layout.data_line)
         ]
@@ -139,7 +139,7 @@ class CsvTable:
         return Batch(columns, done, lambda row: records()[row], fates)
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
-        """The fast way to read a piece. None if one of its records is unusual."""
+        """Read a piece quickly with Arrow. Returns None if one of its records is unusual."""
         if (self._header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
             return None
         names = [str(number) for number in range(len(self._headings))]
@@ -161,7 +161,10 @@ class CsvTable:
         return [column.combine_chunks() for column in table.columns]
 
     def _records(self, piece: bytes, first_line: int, on_bad: BadRow) -> Iterator[tuple[int, list[str]]]:
-        """Each good record with its first line. Separators may be added or missing after the last named column."""
+        """Yield each good record with its first line, and pass the others to `on_bad`.
+
+        Separators may be added or missing after the last named column.
+        """
         lines = list(io.StringIO(piece.decode("utf-8", "surrogateescape"), newline=""))
         reader = self._reader_of(lines)
         has_stray_quotes = self.stray_quotes.are_in(piece)
@@ -189,7 +192,10 @@ class CsvTable:
         )
 
     def _fault_of_quotes(self, record: str) -> str:
-        """Empty if no cell has a stray quote. One in a skipped column is harmless, unless it has swallowed a line."""
+        """Describe the first stray quote of a record, or return "" if there is none.
+
+        A stray quote in a skipped column is harmless, unless it has swallowed a line.
+        """
         for cell in self.stray_quotes.cells_in(record):
             place = len(next(self._reader_of([record[: cell.start()] + "x"]))) - 1
             skipped = [self._layout.place_of(name, "--skip-column") for name in self._layout.skip_columns]
@@ -203,7 +209,7 @@ class CsvTable:
         return ""
 
     def _end_of_records(self, data: bytes, *, is_last: bool) -> int:
-        """Where the last whole record ends; 0 for none."""
+        """Find the position at which the last whole record ends, or 0 if there is none."""
         end = len(data) if is_last else data.rfind(b"\n") + 1
         if not self._has_quotes or data.count(b'"', 0, end) % 2 == 0:
             return end

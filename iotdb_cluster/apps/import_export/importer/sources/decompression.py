@@ -27,6 +27,8 @@ Stream = IO[bytes] | BufferedIOBase
 
 
 class DictionaryTooLarge(ValueError):
+    """An xz or LZMA archive would need too much memory to unpack."""
+
     def __init__(self) -> None:
         super().__init__(f"its dictionary is larger than {DICTIONARY_MAX_BYTES >> 20} MB, so unpack it first")
 
@@ -46,7 +48,7 @@ def bzip2_chunks(file: IO[bytes]) -> Iterator[bytes]:
 
 
 def xz_chunks(file: IO[bytes]) -> Iterator[bytes]:
-    """A file may have several streams, with zeros between them."""
+    """Unpack an xz file in chunks. A file may have several streams, with zeros between them."""
     while file.read(len(_XZ_MAGIC)) == _XZ_MAGIC:
         file.seek(-len(_XZ_MAGIC), 1)
         decompressor = lzma.LZMADecompressor(lzma.FORMAT_XZ, DICTIONARY_MAX_BYTES + _PIECE_BYTES)
@@ -86,7 +88,7 @@ def member_chunks(archive: zipfile.ZipFile, name: str) -> Iterator[bytes]:
 
 
 def _as_stored(info: zipfile.ZipInfo) -> zipfile.ZipInfo:
-    """With this description, `zipfile` gives the compressed bytes of a member, and compares no checksum."""
+    """Describe a member as uncompressed, so that `zipfile` returns its compressed bytes and checks no checksum."""
     stored = zipfile.ZipInfo(info.orig_filename)
     stored.header_offset, stored.flag_bits = info.header_offset, info.flag_bits
     stored.compress_size = stored.file_size = info.compress_size
@@ -105,7 +107,7 @@ def _lzma_member_chunks(packed: Stream, info: zipfile.ZipInfo) -> Iterator[bytes
 
 
 def _lzma_chunks(decompressor: lzma.LZMADecompressor, packed: Stream) -> Iterator[bytes]:
-    """Stops at the end of the stream or of the input."""
+    """Unpack an LZMA stream in chunks, until the stream or the input ends."""
     while not decompressor.eof:
         data = packed.read(_PIECE_BYTES) if decompressor.needs_input else b""
         if decompressor.needs_input and not data:

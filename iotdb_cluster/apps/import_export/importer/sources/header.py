@@ -41,6 +41,8 @@ _DATES_ABOVE_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class Header:
+    """What stands above the first row of a text table: its separator, its headings and the lines around them."""
+
     separator: str
     line: int = 0
     """The line of the headings; 0 if there is none."""
@@ -76,7 +78,7 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
 
 
 def _row_above(head: Sequence[str], header: Header, layout: Layout) -> int:
-    """The first line that this header would leave out although it reads as a row; 0 for none."""
+    """Find the first line that this header would leave out although it reads as a row. Returns 0 if there is none."""
     return first_row_above(
         head[: header.data_line - 1],
         header.separator,
@@ -143,7 +145,7 @@ def _has_rows_with_blanks(head: Sequence[str]) -> bool:
 
 
 def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
-    """A remark for a file whose first line looks like names, but for another number of columns."""
+    """Word a remark for a file whose first line looks like names, but has another number of columns."""
     above = list(lines_of(head[: header.data_line - 1], header.separator, quotes=layout.has_quotes))
     if len(above) != 1 or len(above[0].cells) == len(header.headings):
         return ""
@@ -151,7 +153,10 @@ def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
 
 
 def time_above(lines: Sequence[str]) -> str:
-    """The first date in the lines above a table, with the time of day in its line or the next; empty for none."""
+    """Find the first date in the lines above a table, with the time of day in its line or the next.
+
+    Lines that mention a start come first. Returns "" if there is no date, or if it has no time of day.
+    """
     starts = [at for at, line in enumerate(lines) if "start" in line.lower()]
     for at in [*starts, *range(len(lines))]:
         date = _FULL_DATE.search(lines[at])
@@ -167,7 +172,7 @@ def is_zone_label(cell: str) -> bool:
 
 
 def zone_above(lines: Sequence[str]) -> str:
-    """The value of a label such as `Timezone` in the lines above a table; empty for none.
+    """Find the value of a label such as `Timezone` in the lines above a table. Returns "" if there is none.
 
     The value stands beside its label, or below it if the label is one of a row of labels.
     """
@@ -183,7 +188,7 @@ def zone_above(lines: Sequence[str]) -> str:
 
 
 def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[int, ...], Header]:
-    """The header if this is the separator, and a score for that."""
+    """Find the header that the file would have with this separator, and a score for comparing separators."""
     try:
         lines = list(lines_of(head, separator, quotes=layout.has_quotes))
     except TooWide:
@@ -248,7 +253,7 @@ def _fate_above(line: Line, names: Line | None) -> Fate:
 
 
 def _data_rows(lines: Sequence[Line]) -> tuple[int, list[Line]]:
-    """The column that most often has a date, or else a number, and the lines that have one there."""
+    """Find the column that most often has a date, or else a number, and the lines that have one there."""
     date_column, dated = _fullest_column(lines, DATE)
     number_column, numbered = _fullest_column(lines, NUMBER)
     # A short table of numbers may follow settings such as `Date,2024-03-14`, which are narrower.
@@ -263,7 +268,7 @@ def _data_rows(lines: Sequence[Line]) -> tuple[int, list[Line]]:
 
 
 def _fullest_column(lines: Sequence[Line], pattern: re.Pattern[str]) -> tuple[int, list[Line]]:
-    """The column whose cells match most often, and the lines in which they do."""
+    """Find the column whose cells match a pattern most often, and the lines in which they do."""
     found: dict[int, list[Line]] = {}
     for line in lines:
         for place, cell in enumerate(line.cells):
@@ -273,14 +278,14 @@ def _fullest_column(lines: Sequence[Line], pattern: re.Pattern[str]) -> tuple[in
 
 
 def _usual_width(rows: Sequence[Line]) -> int:
-    """The most common number of cells. Of two blocks with equally many lines, the later one is the table."""
+    """Return the most common number of cells. Of two blocks with equally many lines, the later one is the table."""
     counts = Counter(len(row.cells) for row in rows)
     last_lines = {len(row.cells): row.number for row in rows}
     return max(counts, key=lambda width: (counts[width], last_lines[width] if counts[width] > 1 else 0), default=0)
 
 
 def _possible_names(lines: Sequence[Line], rows: Sequence[Line], anchor: int, separator: str) -> list[Line]:
-    """The lines that could be headings: some later row has a cell for each, and they are no remark about the file."""
+    """List the lines that could be headings: a later row has a cell for each name, and the line is not a remark."""
     # For each shape of the rows, as the cells up to the last value and all cells: the last line that has it.
     last_lines = {(len(trimmed(row.cells)), len(row.cells)): row.number for row in rows}
     # Rows of one cell are cut off or have another separator. Their own message says more than one about names.
@@ -315,7 +320,7 @@ def _is_remark(cells: Sequence[str], separator: str) -> bool:
 
 
 def _names_among(above: Sequence[Line], anchor: int, used: int, width: int) -> Line | None:
-    """The line that is most like headings for rows of `width` cells, of which the first `used` have values."""
+    """Choose the line that is most like headings for rows of `width` cells, of which the first `used` have values."""
 
     def score(line: Line) -> tuple[int, ...]:
         words = {cell for cell in line.cells if cell and not DATA.search(cell)}

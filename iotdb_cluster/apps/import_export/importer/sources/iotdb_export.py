@@ -53,7 +53,10 @@ def begins_like_export(head: Sequence[str]) -> bool:
 
 
 def form_of(path: Path, layout: Layout) -> str:
-    """The form of a file that begins like an export. A program such as pandas may have written it as usual CSV."""
+    """Decide whether a file that begins like an export of IoTDB really is one, and return its form.
+
+    A program such as pandas may have written it as standard CSV.
+    """
     signs: Counter[str] = Counter()
     for lines in _runs_with_strings(path):
         signs.update(map(_sign_of, filter(None, _TOKEN.findall(lines))))
@@ -67,7 +70,7 @@ def form_of(path: Path, layout: Layout) -> str:
 
 
 def _runs_with_strings(path: Path) -> Iterator[bytes]:
-    """The runs of whole lines that have a quote or a backslash."""
+    """Yield the chunks of whole lines that contain a quote or a backslash."""
     with path.open("rb") as file:
         for chunk in chunks_of(file):
             lines = chunk + file.readline(RECORD_MAX_BYTES)
@@ -76,7 +79,7 @@ def _runs_with_strings(path: Path) -> Iterator[bytes]:
 
 
 def _sign_of(token: bytes) -> str:
-    """What a match of `_TOKEN` says about the form."""
+    """Classify a match of `_TOKEN` by what it suggests about the form of the file."""
     if len(token) == 1:
         return "misfit"
     escapes = set(_ESCAPE_OR_COMMA.findall(token))
@@ -90,7 +93,10 @@ def _sign_of(token: bytes) -> str:
 
 
 def with_masked_commas(path: Path, spool: Spool) -> Path:
-    """The file itself, or a copy, in which each comma ends a cell."""
+    """Return a copy of the file in which the commas inside cells are masked, so that each comma ends a cell.
+
+    A file without quotes and backslashes is returned as it is.
+    """
     return rewritten(path, spool, _masked) if any(_runs_with_strings(path)) else path
 
 
@@ -106,12 +112,15 @@ def _masked(lines: bytes) -> bytes:
 
 
 def content_of(cell: str) -> str:
-    """A cell without its quotes and escapes."""
+    """Remove the quotes and decode the escapes of a cell."""
     return _unescaped(cell[1:-1] if len(cell) > 1 and cell[0] == cell[-1] == '"' else cell)
 
 
 class IotdbTable:
-    """A `Table` of the contents of the cells. `cells` reads them from the file of `with_masked_commas`."""
+    """A `Table` that decodes the cells of an export of IoTDB.
+
+    `cells` reads them from the file that `with_masked_commas` returns.
+    """
 
     def __init__(self, cells: CsvTable, headings: Sequence[str]) -> None:
         self._cells = cells
@@ -134,7 +143,7 @@ class IotdbTable:
             yield replace(batch, columns=[_contents_of(column) for column in batch.columns], record=record)
 
     def _types_of(self, places: Sequence[int]) -> dict[int, str]:
-        """The types that show only in the way the tool writes values. Other numbers are typed as in any file."""
+        """Detect the types that show only in the way the tool writes values. Other numbers are typed as in any file."""
         possible: dict[int, set[str]] = {}
         with_nan = set()
         for batch in self._cells.batches(ignore_row):
@@ -157,13 +166,13 @@ def _are_of_type(cells: pa.Array, name: str) -> bool:
 
 
 def _without_nulls(cells: pa.Array) -> pa.Array:
-    """Without quotes, `null` is a gap."""
+    """Turn each `null` without quotes into a gap."""
     is_null = pc.equal(cells, "null")
     return pc.if_else(is_null, None, cells) if pc.any(is_null).as_py() else cells
 
 
 def _contents_of(cells: pa.Array) -> pa.Array:
-    """`content_of` for a column. An empty string in quotes stays a value."""
+    """Apply `content_of` to a whole column. An empty string in quotes stays a value."""
     cells = _without_nulls(cells)
     if pc.any(begins := pc.starts_with(cells, '"')).as_py():
         cells = pc.if_else(pc.and_(begins, pc.ends_with(cells, '"')), pc.utf8_slice_codeunits(cells, 1, -1), cells)

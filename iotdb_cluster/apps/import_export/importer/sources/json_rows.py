@@ -66,7 +66,7 @@ def json_as_csv(path: Path, member: str, layout: Layout, spool: Spool) -> tuple[
 
 @dataclass(slots=True)
 class _Content:
-    """What an object and the objects inside it have."""
+    """The values and the lists of objects in one object, including those of its nested objects."""
 
     cells: Row = field(default_factory=dict)
     """The keys of inner objects are joined with `_`."""
@@ -95,7 +95,7 @@ class _JsonRows:
             yield from self._rows_of(each, "", 0, is_whole_file=is_one_object)
 
     def _rows_of(self, value: object, path: str, depth: int, *, is_whole_file: bool = False) -> Iterator[Row]:
-        """The object as a row, or the rows of its list, each with the other values of the object."""
+        """Yield an object as one row, or else the rows of its list, each with the other values of the object."""
         if not isinstance(value, dict):
             raise ValueRefused(f"{self._name}: each row must be a JSON object, not '{shown(self._text(value, depth))}'")
         content = _Content()
@@ -134,7 +134,7 @@ class _JsonRows:
                 raise _too_many_keys(self._name)
 
     def _chosen_list(self, content: _Content, path: str) -> str | None:
-        """The list that has the rows of an object; None if the object is a row itself."""
+        """Choose the list that has the rows of an object. Returns None if the object is a row itself."""
         wanted = [name for name in content.lists if f"{self._member}.".startswith(f"{name}.")]
         if wanted:
             return wanted[0]
@@ -150,14 +150,17 @@ class _JsonRows:
 
     @staticmethod
     def _joined(around: Row, row: Row, list_path: str) -> Row:
-        """If both have a key, that of the row gets the name of its list in front."""
+        """Merge a row with the values around its list.
+
+        If both have a key, the row's key gets the list's name as a prefix.
+        """
         if not around:
             return row
         name = list_path.rpartition(".")[2]
         return around | {f"{name}_{key}" if key in around else key: value for key, value in row.items()}
 
     def _text(self, value: object, depth: int) -> str:
-        """A value as JSON, with the digits that the file has."""
+        """Write a value as JSON, keeping the digits that the file has."""
         if depth > DEPTH_MAX:
             raise _too_deep(self._name)
         if isinstance(value, list):
@@ -173,7 +176,7 @@ def _has_time(row: Row) -> bool:
 
 
 def _outermost_objects(name: str, path: Path) -> Iterator[object]:
-    """The values of JSON Lines or of a list, one at a time."""
+    """Yield the values of JSON Lines or of a list, one at a time."""
     decoder = json.JSONDecoder(parse_float=_Literal, parse_int=_Literal, parse_constant=_Literal)
     with path.open(encoding="utf-8-sig", errors="surrogateescape") as file:
         text, at, line = "", 0, 1

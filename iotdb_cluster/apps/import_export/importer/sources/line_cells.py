@@ -64,5 +64,5 @@ def data_count(cells: Sequence[str]) -> int:
 
 
 def trimmed(cells: Sequence[str]) -> tuple[str, ...]:
-    """The cells without the empty ones at the end."""
+    """Remove the empty cells at the end of a line."""
     return tuple(cells[: max((place + 1 for place, cell in enumerate(cells) if cell), default=0)])

@@ -208,7 +208,7 @@ def _numbered(headings: Sequence[str], layout: Layout) -> list[str]:
 
 
 def _head_of(path: Path) -> list[str]:
-    """The first lines. A very wide file gives only a few."""
+    """Read the first lines of a file. A very wide file gives only a few."""
     lines: list[str] = []
     with path.open("rb") as file:
         size = filled = 0

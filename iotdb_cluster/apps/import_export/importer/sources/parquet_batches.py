@@ -30,11 +30,14 @@ _SHARED_PREFIX_MAX_BYTES = 256 * 1024
 
 
 class ParquetLimitExceeded(Exception):
-    """The message names the limit, and continues a sentence about the file."""
+    """A Parquet file would need too much memory.
+
+    The message names the limit, and continues a sentence about the file.
+    """
 
 
 def batches_of(source: Path, file: Any) -> Iterator[pa.RecordBatch]:
-    """The columns of an open `ParquetFile`, without lists and structs. `source` is the path of the file."""
+    """Yield the rows of an open `ParquetFile` in batches, without lists and structs. `source` is the file's path."""
     leaves = _flat_leaves(file)
     if not leaves:
         raise pa.ArrowInvalid("it has no columns besides lists and structs")
@@ -71,7 +74,10 @@ def _take_all(steps: list[pa.RecordBatch]) -> pa.RecordBatch:
 
 
 def _flat_leaves(file: Any) -> list[int]:
-    """The positions of the columns with one value for a row. No series holds the others, and a list has no bound."""
+    """List the positions of the columns with one value per row.
+
+    No series can hold the other columns, and the size of a list has no bound.
+    """
     paths = file.reader.column_paths
     return [at for at, path in enumerate(paths) if len(path) == 1 and not file.schema.column(at).max_repetition_level]
 
@@ -93,7 +99,7 @@ def _check_unpacked_size(row_group: Any, leaves: list[int], file_bytes: int) -> 
 
 
 def _step_rows(file: Any, number: int, leaves: list[int]) -> int:
-    """How many rows of a row group may be decoded at once. `file` reads its strings as dictionaries."""
+    """Compute how many rows of a row group may be decoded at once. `file` reads its strings as dictionaries."""
     row_group, row_bytes = file.metadata.row_group(number), 1
     for at in leaves:
         chunk, column = row_group.column(at), file.schema.column(at)
@@ -106,7 +112,7 @@ def _step_rows(file: Any, number: int, leaves: list[int]) -> int:
 
 
 def _longest_repeated_string(file: Any, number: int, at: int) -> int:
-    """The length of the longest string that a row can have without taking that space in the column."""
+    """Bound the length of a string that many rows can share while the column stores it only once."""
     chunk = file.metadata.row_group(number).column(at)
     if {"DELTA_BYTE_ARRAY", "DELTA_LENGTH_BYTE_ARRAY"}.intersection(chunk.encodings):
         # Arrow cannot read these as dictionaries.

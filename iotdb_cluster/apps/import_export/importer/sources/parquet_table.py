@@ -108,7 +108,10 @@ def _files_in(source: Input) -> list[Path]:
 
 
 def _schema_of(file: Any, partition: dict[str, str | None]) -> pa.Schema:
-    """The columns of a file. Spark and Impala write times as INT96, which is UTC although it has no zone."""
+    """Return the columns of a file, including those of its partition.
+
+    Spark and Impala write timestamps as INT96, which is UTC although it has no zone.
+    """
     in_utc = {column.path for column in file.schema if column.physical_type == "INT96"}
     fields = [each.with_type(pa.timestamp("ns", "UTC")) if each.name in in_utc else each for each in file.schema_arrow]
     fields = [each.with_type(each.type.value_type) if pa.types.is_dictionary(each.type) else each for each in fields]
@@ -130,7 +133,10 @@ def _is_number_as_text(kind: pa.DataType) -> bool:
 
 
 def _type_of(field: pa.Field) -> str:
-    """The type of a column's series; empty if its values decide. For a list or a struct it is the type in Arrow."""
+    """Name the type of a column's series, or return "" if its values decide.
+
+    For a list or a struct, it is the name of the type in Arrow.
+    """
     kind = field.type
     if _is_number_as_text(kind) or pa.types.is_null(kind):
         return ""

@@ -114,7 +114,7 @@ class PublishedTable:
 
 
 def _measurement_of(field: pa.Field) -> str:
-    """The measurement of a column. Empty if it has none, or if somebody has given the column another name since."""
+    """Return the measurement of a column, or "" if it has none or if somebody has renamed the column since."""
     node: str = (field.metadata or {}).get(MEASUREMENT, b"").decode(errors="replace")
     name = name_of(node)
     has_suffix = field.name.startswith(tuple(f"{name}_{type_name}" for type_name in STORED_AS))

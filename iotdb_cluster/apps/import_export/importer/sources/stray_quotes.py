@@ -12,7 +12,10 @@ _QUOTE = ord('"')
 
 
 class StrayQuotes:
-    """With `has_quotes`, a string in quotes may have separators and line breaks, and doubles its own quotes."""
+    """Finds the cells with stray quotes in the records of one file.
+
+    With `has_quotes`, a string in quotes may contain separators and line breaks, and doubles its own quotes.
+    """
 
     def __init__(self, separator: str, *, has_quotes: bool, is_padded: bool) -> None:
         self._has_quotes = has_quotes
@@ -35,7 +38,7 @@ class StrayQuotes:
         return bool(self.cells_in(records.decode("latin-1")))
 
     def _are_all_at_borders(self, records: bytes) -> bool:
-        """The fast check for usual files, in which quotes open and close in turn."""
+        """True if every quote opens or closes a cell, or is doubled. This is the fast check for ordinary files."""
         data = np.frombuffer(b"\n" + records + b"\n", np.uint8)
         quotes = np.flatnonzero(data == _QUOTE)
         return bool(self._is_border[data[quotes[::2] - 1]].all() and self._is_border[data[quotes[1::2] + 1]].all())

@@ -27,7 +27,7 @@ class UnreadableRow(ValueRefused):
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Some rows. An empty cell is null."""
+    """Consecutive rows of a table, by column. An empty cell is null."""
 
     columns: Sequence[pa.Array]
     done: int
@@ -39,6 +39,8 @@ class Batch:
 
 
 class Table(Protocol):
+    """A file of any format as named columns, which can be read any number of times."""
+
     size: int
     """How much there is to read, in any unit."""
     unit: str
@@ -47,15 +49,15 @@ class Table(Protocol):
     """The types that the file itself gives to columns, by position. The other columns have strings."""
 
     def batches(self, on_bad: BadRow) -> Iterator[Batch]:
-        """All rows in file order. Those that cannot be split into the columns go to `on_bad`."""
+        """Yield all rows in file order. Rows that cannot be split into the columns go to `on_bad`."""
 
 
 def ignore_row(number: int, cells: Sequence[str], reason: str) -> None:
-    """A `BadRow` for passes that come before the one that reports."""
+    """Do nothing with a bad row. This is the `BadRow` for the passes before the one that reports such rows."""
 
 
 def sample_of(table: Table) -> list[pa.Array]:
-    """The columns of the first rows; none if there are no rows."""
+    """Read the first rows of a table, by column. Returns an empty list if there are no rows."""
     batches: list[Sequence[pa.Array]] = []
     rows = size = 0
     for batch in table.batches(ignore_row):

@@ -33,7 +33,10 @@ _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 
 
 def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
-    """The file itself, or a copy in UTF-8 with line feeds and without skipped lines. Sets the layout's encoding."""
+    """Return the file itself, or a copy in UTF-8 with line feeds and without the skipped lines.
+
+    It also sets the encoding of the layout.
+    """
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
     layout.encoding = _known(layout.encoding) if layout.encoding else _encoding_of(path, head, layout.file)
@@ -53,13 +56,16 @@ def line_count(text: bytes) -> int:
 
 
 def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Path:
-    """A copy in which `change` was applied to runs of whole lines."""
+    """Make a copy of a file by applying `change` to chunks of whole lines."""
     with path.open("rb") as file:
         return spool.write(change(chunk + file.readline(CHUNK_BYTES)) for chunk in chunks_of(file))
 
 
 def _unpadded(head: bytes) -> bytes:
-    """Some loggers fill their header up with zero bytes. In a row, such bytes stay: they show that it is damaged."""
+    """Remove the zero bytes with which some loggers pad their header.
+
+    Zero bytes in a row stay, because they show that the row is damaged.
+    """
     header = _HEADER.match(head)
     return head if header is None else _PADDING.sub(b"", header[0]) + head[header.end() :]
 
@@ -72,7 +78,10 @@ def _with_unpadded_header(path: Path, spool: Spool) -> Path:
 
 
 def _has_inner_marks(path: Path) -> bool:
-    """A logger that opens its file anew for each row may write a byte order mark each time."""
+    """True if a file has byte order marks after its start.
+
+    A logger that reopens its file for each row may write one each time.
+    """
     with path.open("rb") as file:
         file.seek(len(codecs.BOM_UTF8))
         return any(codecs.BOM_UTF8 in chunk + file.readline(CHUNK_BYTES) for chunk in chunks_of(file))
@@ -122,7 +131,7 @@ def _decoded(path: Path, layout: Layout) -> Iterator[bytes]:
 
 
 def _without_lines(path: Path, layout: Layout, spool: Spool) -> Path:
-    """A copy in which these lines are empty. The others keep their numbers."""
+    """Make a copy in which the lines of `--skip-lines` are empty, so that the other lines keep their numbers."""
     lines = layout.skip_lines
     skipped = []
     for part in lines.split(","):

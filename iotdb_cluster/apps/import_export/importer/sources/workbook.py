@@ -69,7 +69,10 @@ def _chosen_sheet(book: "_Workbook", sheet: str, file_name: str) -> str:
 
 
 def _csv_rows(rows: Iterable[Row], width: int) -> Iterator[list[str]]:
-    """An empty row before the last value becomes an empty line, so that messages have the row numbers of Excel."""
+    """Yield the cells of each row.
+
+    An empty row before the last value becomes an empty line, so that messages have the row numbers of Excel.
+    """
     last_number = 0
     for row in rows:
         yield from repeat([], row.number - last_number - 1)
@@ -81,7 +84,7 @@ def _csv_rows(rows: Iterable[Row], width: int) -> Iterator[list[str]]:
 
 
 class _Workbook:
-    """The tables that all sheets share, and the rows of each sheet."""
+    """Reads the sheets of a workbook row by row, with the strings and styles that all sheets share."""
 
     def __init__(self, archive: zipfile.ZipFile, file_bytes: int) -> None:
         self._archive = archive
@@ -158,7 +161,7 @@ class _Workbook:
             return "#VALUE!"
 
     def _relations(self) -> dict[str, tuple[str, str]]:
-        """The kind and the name of each part that the workbook refers to, by its key.
+        """Return the kind and the name of each part that the workbook refers to, by its key.
 
         A part counts only once, because reading it again would not count against the limit on unpacked bytes.
         """
@@ -206,7 +209,7 @@ class _Workbook:
         self._cell_types = {style: kind for style, key in enumerate(formats) if (kind := types_by_format.get(key))}
 
     def _kept(self, text: str) -> str:
-        """Count a string that stays in memory."""
+        """Count a string that stays in memory against the limit, and return it."""
         self._tables_bytes += _ENTRY_BYTES + len(text)
         if self._tables_bytes > self._tables_max_bytes:
             raise XmlLimitExceeded(
@@ -228,7 +231,7 @@ def _is_text_run(element: Element) -> bool:
 
 
 def _row_number_of(row: Element, previous: int) -> int:
-    """A row without a number, or with one out of order, follows the previous row."""
+    """Return the number of a row. A row without a number, or with one out of order, follows the previous row."""
     number = max(float(row.attributes.get("r", 0)), previous + 1)
     if number > ROWS_MAX_COUNT:
         raise XmlLimitExceeded(f"has more than the {ROWS_MAX_COUNT:,} rows of Excel")
@@ -236,7 +239,7 @@ def _row_number_of(row: Element, previous: int) -> int:
 
 
 def _column_of(cell: Element, previous: int) -> int:
-    """The column of a reference such as `AB12`. A cell without one follows the previous cell."""
+    """Return the column of a cell with a reference such as `AB12`. A cell without one follows the previous cell."""
     column = previous + 1
     if letters := cell.attributes.get("r", "").rstrip("0123456789"):
         column = -1

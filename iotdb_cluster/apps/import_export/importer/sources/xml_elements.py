@@ -13,7 +13,10 @@ _READ_BYTES = 32 * 1024
 
 
 class XmlLimitExceeded(Exception):
-    """The message names the limit, and continues a sentence about the document."""
+    """A document would need too much memory.
+
+    The message names the limit, and continues a sentence about the document.
+    """
 
 
 class Element(NamedTuple):
@@ -27,7 +30,7 @@ class Element(NamedTuple):
 
 
 class _Collector:
-    """Gets the events of the parser."""
+    """Receives the events of the XML parser, and collects the elements that have ended."""
 
     def __init__(self) -> None:
         self.ended: list[Element] = []
@@ -50,7 +53,7 @@ class _Collector:
 
 
 def elements_of(stream: IO[bytes]) -> Iterator[Element]:
-    """Each element after its children. Raises `XmlLimitExceeded`, or `ExpatError` for a damaged document."""
+    """Yield each element after its children. Raises `XmlLimitExceeded`, or `ExpatError` for a damaged document."""
     collector, names = _Collector(), dict[str, str]()
     parser = expat.ParserCreate(intern=names)
     parser.buffer_text = True
@@ -74,5 +77,5 @@ def elements_of(stream: IO[bytes]) -> Iterator[Element]:
 
 
 def _refuse_document_type(*_declaration: object) -> None:
-    """A DOCTYPE can define entities, and those let a few bytes stand for gigabytes."""
+    """Refuse a DOCTYPE, because it can define entities, which let a few bytes stand for gigabytes."""
     raise XmlLimitExceeded("has a DOCTYPE")
