@@ -165,7 +165,7 @@ class Model:
 
     def meta_leader(self, state):
         roster = state.roster
-        sources = frozenset(filter(roster.table.slots_of, roster.leaving))
+        sources = frozenset(filter(roster.table.slots_of, roster.leaving & roster.table.identifiers))
         if due := self.due_membership(state, sources):
             yield f"the meta group enters {due}", state.with_roster(roster.after_membership(due, INDEX))
         elif all(map(roster.is_settled_group, roster.groups)):

@@ -1,0 +1,77 @@
+"""A new node is killed during its replacement of a dead member, and the two healthy nodes keep serving."""
+
+import shutil
+
+import pytest
+
+from iotdb_cluster.cli.local.background_node import spawn_node
+from iotdb_cluster.client.session import Session
+from tests.process.clusters import GROUPS, all_written, check_on_every_member, has_settled, report_of
+from tests.process.conftest import wait_for
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+MOMENTS = {
+    "it responds": lambda report, old, new: True,
+    "it is added": lambda report, old, new: new in report.states,
+    "it is a learner": lambda report, old, new: report.states.get(new, "joining") != "joining",
+    "it is on the ring": lambda report, old, new: new in report.slots,
+    "it votes": lambda report, old, new: report.states.get(new) == "voter",
+    "it votes in an old data group": lambda report, old, new: groups_of(report, new) > 1,
+    "it votes in all data groups": lambda report, old, new: groups_of(report, new) == len(report.slots),
+    "slots move": lambda report, old, new: bool(report.moves) or old not in report.states,
+    "it owns slots": lambda report, old, new: report.slots.get(new, 0) > 0,
+    "the old node owns no slots": lambda report, old, new: report.slots.get(old, 0) == 0,
+}
+"""When the new node is killed, judged by the report of a healthy node."""
+
+
+def groups_of(report, identifier):
+    return sum(identifier in members for members in report.group_members.values())
+
+
+def start_successor(node, old):
+    """Start an empty node on the machine of a dead one, with the options that `iotdb-cluster replace` passes."""
+    (node.directory / "identity").unlink()
+    for name in ("raft", "data"):
+        shutil.rmtree(node.directory / name, ignore_errors=True)
+    options = ("-a", f"--replaces={old}", "--then-remove")
+    node.process = spawn_node(node.directory / "conf", node.directory / "output.txt", *options, detached=False)
+    wait_for(lambda: report_of(node), "the new node responds")
+
+
+def check_serves(node, rows, database):
+    with Session([(node.ip, node.client_port)], timeout_ms=30_000) as session:
+        session.execute(f"CREATE DATABASE {database}")
+        for writer in rows:
+            promised = len(writer.acknowledged)
+            ((count,),) = session.query(f"SELECT count(v) FROM {writer.group}.d")
+            assert count >= promised
+
+
+@pytest.mark.parametrize("moments", [list(MOMENTS)[:5], list(MOMENTS)[5:]], ids=["early", "late"])
+def test_two_nodes_serve_whenever_the_new_one_is_killed_and_the_next_one_replaces_it(cluster, writers, moments):
+    *survivors, node = cluster.nodes
+    rows = writers(cluster, GROUPS[:4], pause_s=0.02)
+    wait_for(all_written(rows, 10), "rows before")
+    for number, moment in enumerate(moments):
+        old = report_of(node).node.identifier
+        cluster.kill(node)
+        start_successor(node, old)
+
+        def has_come(moment=moment, old=old):
+            # The new node may still choose another identifier for a better place on the ring.
+            return MOMENTS[moment](report_of(survivors[0]), old, report_of(node).node.identifier)
+
+        wait_for(has_come, moment)
+        cluster.kill(node)
+        wait_for(all_written(rows, 20), f"rows after a kill when {moment}", 60)
+        for survivor in survivors:
+            check_serves(survivor, rows, f"root.{survivor.name}_{number}")
+
+        at_address = [member for member in report_of(survivors[0]).members if member.meta_port == node.meta_port]
+        start_successor(node, at_address[-1].identifier)
+        wait_for(lambda: has_settled(cluster, 3), f"the replacement ends after a kill when {moment}")
+    for writer in rows:
+        writer.stop()
+    check_on_every_member(cluster, rows)
