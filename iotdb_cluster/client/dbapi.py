@@ -1,4 +1,4 @@
-"""PEP 249 over a session. There are no transactions: a statement is durable when it returns."""
+"""The DB-API (PEP 249) on top of a `Session`. There are no transactions: a statement is durable when it returns."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -33,7 +33,7 @@ BATCH_STATEMENTS = 1_000
 
 
 class TypeObject(frozenset[str]):
-    """Equal to the type codes of `description` that it stands for."""
+    """A type object of PEP 249, such as `NUMBER`. It compares equal to each type code that it stands for."""
 
     def __eq__(self, other: object) -> bool:
         return other in self if isinstance(other, str) else super().__eq__(other)
@@ -78,7 +78,7 @@ class Connection:
         return self._session
 
     def cursor(self) -> "Cursor":
-        """A new cursor. Several cursors may be open, but only in one thread."""
+        """Return a new cursor. Several cursors may be open at once, but only in one thread."""
         return Cursor(self, self.session, self._warnings)
 
     def commit(self) -> None:
@@ -86,7 +86,7 @@ class Connection:
         _ = self.session
 
     def rollback(self) -> None:
-        """Not possible; raises `NotSupportedError`."""
+        """Raise `NotSupportedError`, because there are no transactions to roll back."""
         raise NotSupportedError("there are no transactions: a statement is durable when it returns")
 
     def close(self) -> None:
@@ -153,17 +153,17 @@ class Cursor:
         return self
 
     def fetchone(self) -> tuple[Any, ...] | None:
-        """The next row; None at the end."""
+        """Return the next row, or None at the end."""
         with translated():
             return next(self._open_rows(), None)
 
     def fetchmany(self, size: int | None = None) -> list[tuple[Any, ...]]:
-        """At most `size` rows (default: `arraysize`); empty at the end."""
+        """Return the next `size` rows, or `arraysize` by default. The list is shorter or empty at the end."""
         with translated():
             return list(islice(self._open_rows(), self.arraysize if size is None else size))
 
     def fetchall(self) -> list[tuple[Any, ...]]:
-        """All rows that are left."""
+        """Return all rows that are left."""
         with translated():
             return list(self._open_rows())
 
@@ -172,10 +172,10 @@ class Cursor:
             yield row
 
     def setinputsizes(self, sizes: object) -> None:
-        """Nothing to do here."""
+        """Do nothing. PEP 249 requires this method."""
 
     def setoutputsize(self, size: object, column: object = None) -> None:
-        """Nothing to do here."""
+        """Do nothing. PEP 249 requires this method."""
 
     def close(self) -> None:
         """End the query; a second time does nothing."""

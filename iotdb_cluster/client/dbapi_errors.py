@@ -18,7 +18,7 @@ from iotdb_cluster.errors import (
 
 
 class Warning(builtins.Warning):
-    """Required by PEP 249. Never raised."""
+    """The warning class that PEP 249 requires. It is never raised."""
 
 
 class Error(Exception):
@@ -42,15 +42,15 @@ class DataError(DatabaseError):
 
 
 class OperationalError(DatabaseError):
-    """A node that cannot be reached, a group without a leader, a full disk, a missing answer (code 701)."""
+    """A failure in the cluster's operation: an unreachable node, no leader, a full disk, or a timeout (code 701)."""
 
 
 class IntegrityError(DatabaseError):
-    """The object to be created exists already."""
+    """An attempt to create something that exists already."""
 
 
 class InternalError(DatabaseError):
-    """The server failed."""
+    """An internal failure of the server, or a malformed response."""
 
 
 class ProgrammingError(DatabaseError):

@@ -73,7 +73,7 @@ class InternalSession(Session):
         return self._logins.failover_for()
 
     def routes_of(self, devices: Sequence[str]) -> Sequence[Route]:
-        """The route of each device. With `direct`, it leads to the leader of the device's data group."""
+        """Return the route of each device. With `direct`, it leads to the leader of the device's data group."""
         (routes,) = self._logins.failovers_for([devices])
         return routes
 
@@ -82,7 +82,7 @@ class InternalSession(Session):
     def query_devices(
         self, scan: DeviceScan, note_version: Callable[[int | None], None] = lambda version: None
     ) -> Iterator[DeviceBlock]:
-        """The rows or partial aggregates of any number of distinct devices. Paths and names have their stored form.
+        """Read the rows or partial aggregates of any number of distinct devices. Paths and names are in stored form.
 
         Until an upgrade to format 7 is finished, a scan that `has_clauses` raises `Unsupported` before its first block.
         After each page, even an empty one, `note_version` gets the `own_schema_version` of its database, or None.
@@ -90,7 +90,10 @@ class InternalSession(Session):
         return self._devices.query(scan, note_version)
 
     def own_schema_version(self, pattern: str) -> int:
-        """Like `schema_version`, but other databases rarely change it, and it may differ between nodes."""
+        """Return a number like `schema_version` that rarely changes because of other databases.
+
+        Unlike `schema_version`, it may differ between nodes.
+        """
         return self._devices.own_version(pattern)
 
     def may_maintain(self) -> bool:

@@ -27,7 +27,9 @@ class _Noted(NamedTuple):
 
 
 class JobReporter:
-    """Collects what a job has to tell, and sends it about once a minute. For the thread that uses `session`.
+    """Collects the state of a job, and reports it to the cluster about once a minute.
+
+    Only the thread that uses `session` may call it.
 
     ```
     reporter = JobReporter(session, "mqtt", client_id)
@@ -78,34 +80,37 @@ class JobReporter:
         self._logged_failure: type[RequestError] | None = None
 
     def note_working(self) -> None:
-        """The job does its work, or has nothing to do. It begins in this state."""
+        """Record that the job is doing its work, or has nothing to do. A job begins in this state."""
         self._enter(JobState.WORKING, "")
 
     def note_waiting(self, reason: str) -> None:
-        """The job cannot go on for now. The cluster warns until `note_working`."""
+        """Record that the job cannot go on for now. The cluster warns about it until `note_working`."""
         self._enter(JobState.WAITING, reason)
 
     def note_fault(self, text: str) -> None:
-        """Something went wrong, but has cost no data. SHOW JOBS has the last one, and nothing warns."""
+        """Record a fault that has cost no data. SHOW JOBS shows the last such fault, but the cluster does not warn."""
         self._last_fault = _Noted(text, self._now_s())
 
     def note_drop(self, text: str) -> None:
-        """The job has given up data, such as a bad message. The cluster warns for an hour."""
+        """Record that the job has given up data, such as a bad message. The cluster warns about it for an hour."""
         if self._last_drop is None or self._now_s() - self._last_drop.at_s > self._interval_s:
             self._hasten()
         self._last_drop = _Noted(text, self._now_s())
 
     def note_drop_if_restarted(self, text: str) -> None:
-        """As `note_drop`, but only if an earlier run of this job has made progress. The next report finds that out."""
+        """Record a drop as `note_drop` does, but only if an earlier run of this job has made progress.
+
+        The next report finds out whether it has.
+        """
         self._drop_if_restarted = text
 
     def report_if_due(self) -> None:
-        """The first call reports at once. It costs next to nothing while no report is due."""
+        """Send a report if one is due, as it is at the first call. Otherwise the call costs next to nothing."""
         if self._now_s() >= self._due_at_s:
             self.report_now()
 
     def report_now(self) -> bool:
-        """True if the cluster has recorded the report."""
+        """Send a report, and return True if the cluster has recorded it."""
         try:
             self._session.report_job(self._status(), within_ms=self._timeout_ms)
             self._report_drop_of_restart()
@@ -122,17 +127,23 @@ class JobReporter:
         return True
 
     def report_stop(self, reason: str = "") -> None:
-        """The job exits, but should run again. The cluster warns unless it is back within three intervals."""
+        """Report that the job exits but should run again.
+
+        The cluster warns unless it is back within three intervals.
+        """
         self._enter(JobState.STOPPED, reason)
         self.report_now()
 
     def report_finish(self) -> None:
-        """The job exits because all of its work is done. It stays in the list, and is not missed."""
+        """Report that the job exits because its work is done. It stays in the list, and causes no warning."""
         self._enter(JobState.FINISHED, "")
         self.report_now()
 
     def _report_drop_of_restart(self) -> None:
-        """This follows a report that has succeeded, because a query has the session's longer timeout."""
+        """Report the drop that `note_drop_if_restarted` has announced, if SHOW JOBS has progress of an earlier run.
+
+        This is only called after a successful report, because a query has the session's longer timeout.
+        """
         if self._drop_if_restarted is None:
             return
         with self._session.query("SHOW JOBS") as result:
@@ -172,7 +183,7 @@ class JobReporter:
 
 
 def _short_name(name: str) -> str:
-    """Long names that begin alike stay different."""
+    """Escape a job's name, and cut it to the allowed length. A hash keeps long names that begin alike different."""
     shown = printable(name)
     if len(shown) <= NAME_MAX_CHARACTERS:
         return shown

@@ -251,7 +251,7 @@ class Result:
 
     @property
     def schema(self) -> pa.Schema:
-        """The columns in Arrow's types. Times are timestamps in the session's zone.
+        """The Arrow schema of the result. Times are timestamps in the session's zone.
 
         That also goes for the columns of `min_time` and `max_time`.
         """
@@ -271,7 +271,7 @@ class Result:
         return self._with_dates(table) if dates else table
 
     def tables(self) -> Iterator[pa.Table]:
-        """The rows as they come, page by page, as Arrow tables."""
+        """Yield the remaining rows as Arrow tables, one for each page."""
         return map(self._as_arrow, self.pages())
 
     def to_pandas(self, *, dates: bool = False) -> "DataFrame":
@@ -356,14 +356,14 @@ class Result:
             yield page.select(self._places)
 
     def _decoding_errors(self) -> list[str]:
-        """For each distinct column, what becomes of values that are not UTF-8."""
+        """Return for each distinct column how to decode values that are not UTF-8, in the form of `decode_rows`."""
         if self.keeps_bytes:
             return ["surrogateescape"] * len(self._distinct)
         type_names = dict(zip(self.columns, self.type_names, strict=True))
         return [AS_BYTES if name == LogicalType.BLOB.name else "replace" for name in type_names.values()]
 
     def _answers(self) -> Iterator[Any]:
-        """All answers. The next one is requested before the present one is used."""
+        """Yield the node's responses with the pages. The next one is requested before the present one is used."""
         answer = self._opened.first.answer
         if self._opened.first.isAll and not self._is_over:
             self._is_over = True

@@ -80,7 +80,7 @@ _Method = TypeVar("_Method", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True)
 class ServerProperties:
-    """What a node says of itself. `version` is that of the interface."""
+    """The properties that a node reports about itself. `version` is the version of its client interface."""
 
     version: str
     time_aggregations: tuple[str, ...]
@@ -181,7 +181,7 @@ class Session:
 
     @property
     def node(self) -> Address:
-        """The client port that the session uses now, or tries next."""
+        """The address of the client port that the session uses now, or will try next."""
         return self._logins.address
 
     def close(self) -> None:
@@ -230,7 +230,7 @@ class Session:
         self._call("createTimeseries", request)
 
     def tag_keys(self, path: str = ROOT, keys: Sequence[str] = ()) -> dict[str, list[tuple[str, ...]]]:
-        """The tag keys of the levels of device paths, by the path above the devices.
+        """Return the tag keys that name the levels of device paths, by the path above those devices.
 
         After a collector has written `press,line=a,site=ulm`, `root.plant.press` has the keys `line` and `site`. `keys`
         are proposed for the devices below `path`. They are ignored if `path` has a list of that length already.
@@ -248,7 +248,10 @@ class Session:
         *,
         takes_additions: bool = False,
     ) -> structs.ClaimedTagKeys:
-        """`tag_keys` for many paths of a database, for writers of line protocol. See `claimTagKeys` in the IDL."""
+        """Propose and fetch the tag keys of many paths of a database in one call, as `tag_keys` does for one path.
+
+        Writers of line protocol use this. See `claimTagKeys` in the IDL.
+        """
         wanted = [structs.PathKeys(path=path, keys=keys) for path, keys in claims]
         answer: structs.ClaimedTagKeys
         try:
@@ -477,14 +480,17 @@ class Session:
     # -- many devices --------------------------------------------------------------------------------------------------
 
     def devices(self, pattern: str = "root.**") -> Devices:
-        """The devices that have matching series which the user may read, with these series and their tags.
+        """List the devices that have matching series which the user may read, with these series and their tags.
 
         The pattern matches whole paths of series, as in the current dialect: `root.plant.**`.
         """
         return self._devices.devices(pattern)
 
     def schema_version(self, pattern: str = "root.**") -> int:
-        """A number that changes with series, databases, tag keys and grants. It is cheap, and equal on all nodes."""
+        """Return a number that changes whenever series, databases, tag keys or grants change.
+
+        The call is cheap, and the number is the same on all nodes.
+        """
         return self._devices.schema_version(pattern)
 
     def scan(
@@ -496,7 +502,7 @@ class Session:
         *,
         all_rows: bool = False,
     ) -> Iterator[DeviceBlock]:
-        """The rows of many devices from `first` to `last`, both included, in blocks of about a million cells.
+        """Read the rows of many devices from `first` to `last`, both included, in blocks of about a million cells.
 
         `devices` are distinct paths, or one pattern as for `devices`. Without `measurements`, all are read. A row has a
         value in at least one of them; with `all_rows`, in any series of its device. Unknown devices, and series that
@@ -512,7 +518,7 @@ class Session:
         first: Time | None = None,
         last: Time | None = None,
     ) -> Iterator[DeviceBlock]:
-        """As `scan` with `all_rows`, but only the last row of each device."""
+        """Read only the last row of each device. Otherwise this is the same as `scan` with `all_rows`."""
         return self._devices.scan(devices, measurements, self._bound(first), self._bound(last), RowChoice.NEWEST)
 
     def _bound(self, time: Time | None) -> int | None:
@@ -597,7 +603,10 @@ class Session:
         self._keep_settings(statements)
 
     def _keep_settings(self, statements: Sequence[str]) -> None:
-        """A node has run these statements. What they have set must also hold after a login at another node."""
+        """Remember the time zone and the consistency level that these successful statements have set.
+
+        The settings must also hold after a login at another node.
+        """
         for sql in statements:
             if first_words(sql) in _SESSION_SETTINGS:
                 # Most programs never need the parser, which takes a while to import.
@@ -606,7 +615,7 @@ class Session:
                 keep_setting(self._account, sql)
 
     def paths(self, pattern: str = "root") -> list[str]:
-        """The paths of all series that a prefix or pattern matches."""
+        """Return the paths of all series that a prefix or pattern matches."""
         request = _request(structs.TSFetchMetadataReq, type="ALL_COLUMNS", columnPath=pattern)
         return list(self._call("fetchMetadata", request).columnsList or ())
 
@@ -628,7 +637,7 @@ class Session:
 
     @property
     def has_chosen_dialect(self) -> bool:
-        """False if the 2020 dialect applies only because it is the default."""
+        """True if an argument or the environment has chosen the dialect, and False if 2020 applies as the default."""
         return self._account.dialect is not None
 
     @property
@@ -669,7 +678,7 @@ class Session:
         return ServerProperties(answer.version, aggregations, answer.timestampPrecision)
 
     def report(self) -> "Report":
-        """The state of the node and its cluster, with the databases that the user may see."""
+        """Return the state of the node and its cluster, with the databases that the user may see."""
         from iotdb_cluster.types.status.report import Report
 
         return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
@@ -719,7 +728,7 @@ class Session:
 
 
 def first_words(sql: str) -> tuple[str, str]:
-    """The first two words of a statement after any comments, in capitals. A missing word is empty."""
+    """Return the first two words of a statement after any comments, in capitals. A missing word is empty."""
     found = _FIRST_WORDS.match(sql)
     assert found is not None, "all its parts are optional"
     return found[1].upper(), found[2].upper()
@@ -750,12 +759,12 @@ def _dialect_of(name: str | None, todays_sql: bool = False) -> SqlDialect | None
 
 
 def _request(struct: Callable[..., Any], **fields: object) -> Callable[[int], tuple[Any]]:
-    """The arguments of a call that takes one struct with these fields, for a session id."""
+    """Return a function that builds the arguments of a call from a session id: one struct with these fields."""
     return lambda session_id: (struct(sessionId=session_id, **fields),)
 
 
 def _row(measurements: Sequence[str], values: Sequence[object]) -> tuple[list[str], list[str]]:
-    """The measurements that have a value, and their values as texts."""
+    """Return the measurements of a row that have a value, and those values as strings. Raises `ValueRefused`."""
     if isinstance(measurements, str):
         raise ValueRefused(f"measurements: a list of names is needed, not the text {measurements!r}")
     if len(measurements) != len(values):

@@ -1,4 +1,7 @@
-"""The statements that change a session. A node forgets their effect with the login, so the client keeps it."""
+"""Records the effect of statements that change a session, such as SET TIME_ZONE.
+
+A node forgets these settings when the login ends, so the client keeps them for its next login.
+"""
 
 from datetime import UTC
 
@@ -11,7 +14,7 @@ from iotdb_cluster.types.dialect import SqlDialect
 
 
 def keep_setting(account: Account, sql: str) -> None:
-    """Enter the effect of a statement that a node has accepted.
+    """Store in `account` the setting that a statement has changed, after a node has accepted that statement.
 
     The node is not asked for the new value, because it may have died since, and the next one has the old value.
     """

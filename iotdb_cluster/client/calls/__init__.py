@@ -1,1 +1,1 @@
-"""The requests of a session, by their subject."""
+"""Sends the requests of a session. Each module has the requests for one subject, such as rows or SQL."""

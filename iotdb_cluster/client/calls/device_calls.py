@@ -43,7 +43,10 @@ class DeviceBlock:
 
 
 class DeviceCalls:
-    """The node keeps nothing between these calls, so each one can be repeated at another node."""
+    """Sends the requests that list devices and read their rows.
+
+    The node keeps no state between these requests, so each one can be repeated at another node.
+    """
 
     def __init__(self, logins: Logins, turn: Turn = UNCHECKED) -> None:
         self._logins = logins
@@ -102,7 +105,7 @@ class DeviceCalls:
             return self._scan_page(scan)
 
     def _scan_page(self, scan: DeviceScan) -> Any:
-        """Users' programs may be newer than the nodes, so they use the older call."""
+        """Fetch one page with the older call `scanDevices`, because users' programs may be newer than the nodes."""
         request = structs.DeviceScan(
             devices=list(scan.devices),
             measurements=None if scan.measurements is None else sorted(scan.measurements),
@@ -132,7 +135,7 @@ class DeviceCalls:
 
 
 def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[DeviceBlock]:
-    """All pages of a scan that have rows. `ask` sends one request, and returns its `ScanAnswer`."""
+    """Yield each page of a scan that has rows. `ask` sends one request, and returns its `ScanAnswer`."""
     progress = ScanProgress(scan)
     while progress.has_more:
         request = progress.request()

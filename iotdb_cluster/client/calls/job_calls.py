@@ -1,4 +1,4 @@
-"""The call of the client port by which a job reports."""
+"""Sends the status of a long-running job to the cluster's list of jobs."""
 
 from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.client.connections.statuses import check
@@ -9,7 +9,7 @@ from iotdb_cluster.types.status.jobs import Incident, JobStatus
 
 
 def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None:
-    """Raises `Unsupported` if the node, or the format of its cluster, is too old."""
+    """Send the status of a job to a node. Raises `Unsupported` if the node or its cluster's format is too old."""
     safe = status.with_safe_texts()
     sent = structs.JobStatus(
         kind=safe.kind,

@@ -27,13 +27,15 @@ Attempt = Callable[[Login, int], None]
 
 
 class NumberedBlock(NamedTuple):
+    """A block of rows, with the position that each row has in the caller's input."""
+
     block: Block
     rows: Positions
     """The number by which the caller knows each row."""
 
 
 def by_leader(logins: Logins, blocks: Sequence[NumberedBlock]) -> dict[Failover[Login], list[NumberedBlock]]:
-    """The blocks for each connection. All rows of a device are in one list, in their order."""
+    """Divide blocks among the connections that should send them. A device's rows stay in one list, in their order."""
     if not logins.is_direct:
         return {logins.failover_for(): list(blocks)}
     targets = logins.failovers_for([each.block.devices for each in blocks])

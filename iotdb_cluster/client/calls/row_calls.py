@@ -23,10 +23,12 @@ Refused = dict[int, RequestError]
 
 
 class TagKeysChanged(RequestError):
-    """A node has not confirmed the version of the tag keys from which the caller has made its devices."""
+    """Raised if a node cannot confirm the version of the tag keys from which the caller has derived its devices."""
 
 
 class TextRow(NamedTuple):
+    """One row as `insertRowInBatch` sends it, with its values as strings."""
+
     device: str
     time: int
     measurements: list[str]
@@ -34,7 +36,10 @@ class TextRow(NamedTuple):
 
 
 class RowCalls:
-    """`repeatable`: also repeat a call that may have had an effect."""
+    """Sends rows and blocks, and retries those that had no effect.
+
+    With `repeatable`, it also retries a call that may have had an effect.
+    """
 
     def __init__(self, logins: Logins, *, repeatable: bool) -> None:
         self._logins = logins
@@ -94,7 +99,7 @@ class RowCalls:
 
 
 class _BlockCall:
-    """The blocks for one node, through all attempts."""
+    """The request that sends some blocks to one node. It keeps their outcome across all attempts."""
 
     def __init__(self, blocks: Sequence[NumberedBlock], tag_keys_version: int | None, *, repeatable: bool) -> None:
         self._encode(blocks)
@@ -109,7 +114,7 @@ class _BlockCall:
         self._rows = np.concatenate([each.rows for each in blocks])
 
     def attempt(self, login: Login, timeout_ms: int) -> None:
-        """Raises an error if all blocks should be sent again.
+        """Send the blocks once, and record the refused rows. Raises an error if all blocks should be sent again.
 
         A repeatable call is also sent again if only some of its groups have failed. It goes whole, because the rows of
         a device must keep their order.
@@ -143,7 +148,7 @@ class _BlockCall:
             raise again[0]
 
     def refused_after(self, failure: RequestError | None) -> Refused:
-        """The rows that are not known to be written. `failure` is the error that has ended the attempts."""
+        """Return the rows that are not known to be written. `failure` is the error that has ended the attempts."""
         if failure is None:
             return self.refused or {}
         if self.refused is None:

@@ -17,7 +17,7 @@ STATEMENT_ID = 0
 
 
 class SqlCalls:
-    """`timeout_ms` limits each later call for the pages of a query."""
+    """Sends single statements and batches. `timeout_ms` limits each later request for a page of a query."""
 
     def __init__(self, logins: Logins, timeout_ms: int) -> None:
         self._logins = logins
@@ -70,7 +70,10 @@ class SqlCalls:
 
 
 def _batch_errors(results: Sequence[int], error: RequestError) -> dict[int, RequestError]:
-    """The errors of failed statements by position. Each one has a line in the message: its code and text."""
+    """Return the error of each failed statement by its position.
+
+    The node's message has a line with a code and a text for each such statement.
+    """
     failed = [number for number, result in enumerate(results) if result == BATCH_FAILED]
     lines = error.message.splitlines()
     if len(lines) != len(failed):

@@ -30,7 +30,7 @@ def remember_secret(addresses: Iterable[Address], secret: str) -> None:
 
 
 def secret_for(address: Address) -> str:
-    """The remembered secret of an address, or the one in the environment. Empty if there is none."""
+    """Return the remembered secret of an address, or else the one in the environment. It is empty if there is none."""
     from iotdb_cluster.settings import SECRET_VARIABLE
 
     if address in _known:
@@ -39,7 +39,7 @@ def secret_for(address: Address) -> str:
 
 
 def remember_members(known: Address, members: Iterable[Address]) -> None:
-    """All members of a cluster have the secret and the authority of the known one."""
+    """Use the secret and the TLS settings of a known node for the other members of its cluster, too."""
     for address in members:
         _known[address] = secret_for(known)
         if known in _known_tls:
@@ -69,7 +69,9 @@ def remember_configuration(settings: "Settings", *other_meta_ports: Address) -> 
 
 
 def tls_for(address: Address, mode: str | None = None, *files: File | None) -> Tls | None:
-    """TLS for an address, by the first that is given: arguments, flags, a remembered configuration, the environment.
+    """Return the TLS settings for an address, or None without TLS.
+
+    The first source that has settings wins: the arguments, the flags, a remembered configuration, the environment.
 
     `files` are the authority, the certificate and its key. Any of them turns TLS on, unless the mode is `off`.
     """

@@ -40,15 +40,17 @@ Address = tuple[str, int]
 
 
 class Connection(Protocol):
+    """What `Failover` needs of a connection to a node."""
+
     @property
     def progressed_at_s(self) -> float:
-        """When a call last made progress."""
+        """The time at which a call last made progress."""
 
     def allow_progress_until(self, latest_s: float) -> None:
         """Let a call outlast its timeout while its bytes move, up to this time."""
 
     def close(self) -> None:
-        """End it; a second time does nothing."""
+        """Close the connection. Closing it again does nothing."""
 
 
 C = TypeVar("C", bound=Connection)
@@ -56,7 +58,7 @@ T = TypeVar("T")
 
 
 def parse_address(text: str) -> Address:
-    """`host:port`, an IPv6 host in brackets; raises `ValueError` that names the text."""
+    """Parse `host:port`, with an IPv6 host in brackets. Raises a `ValueError` that names the text."""
     host, colon, port = text.strip().rpartition(":")
     if not colon or not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
         raise ValueError(f"{text!r} is not an address: host:port is needed")
@@ -66,7 +68,7 @@ def parse_address(text: str) -> Address:
 
 
 def parse_addresses(texts: Iterable[str]) -> list[Address]:
-    """The addresses in these comma-separated lists, each one once; raises `ValueError` if there is none."""
+    """Parse comma-separated lists of addresses, and drop duplicates. Raises `ValueError` if there is no address."""
     parts = [part for text in texts for part in text.split(",") if part.strip()]
     return list(dict.fromkeys(map(parse_address, parts or [""])))
 
@@ -229,7 +231,7 @@ class Failover(Generic[C]):
             self._at += 1
 
     def _pause_after(self, failures: int) -> float:
-        """Seconds until the next attempt; 0 while there are nodes that were not tried in this round."""
+        """Return the seconds to wait before the next attempt. That is 0 until this round has tried all nodes."""
         rounds, asked = divmod(failures, len(self._addresses))
         if asked:
             return 0.0

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Account:
-    """All that a session must tell a node again at each new login."""
+    """The credentials and settings that a session sends to a node at each new login."""
 
     user: str
     password: str
@@ -50,7 +50,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A connection with its session."""
+    """A connection to one node, with the id of the session that is logged in over it."""
 
     address: Address
     client: ThriftClient
@@ -73,7 +73,9 @@ class Login:
 
 
 class Logins:
-    """The logins of one session, for one thread at a time; only `cancel` may be called from others.
+    """Holds the logins of one session, and chooses the one for each call.
+
+    Only one thread may use it at a time, but any thread may call `cancel`.
 
     With `direct`, calls for a device go to its leader first, over a login of their own. Each `Failover` may then be
     used by another thread.
@@ -118,13 +120,16 @@ class Logins:
         return self._precision
 
     def failover_for(self, device: str | None = None) -> Failover[Login]:
-        """The connection for a call. For the rows of a device, its leader is tried first."""
+        """Return the connection for a call. With `direct`, the rows of a device go to its leader first."""
         if device is None or not self.is_direct:
             return self._any
         return self._failover_at(self._routes().leader_of(device))
 
     def failovers_for(self, blocks: Sequence[Sequence[str]]) -> list[list[Failover[Login]]]:
-        """`failover_for` each of the sorted devices of some blocks. A device gets the same one in all blocks."""
+        """Return the connection for each of the sorted devices of some blocks.
+
+        A device gets the same one in all blocks.
+        """
         leaders = list(map(self._routes().leaders_of, blocks))
         failovers = {leader: self._failover_at(leader) for leader in set[Address | None]().union(*leaders)}
         return [list(map(failovers.__getitem__, own)) for own in leaders]
@@ -142,7 +147,7 @@ class Logins:
             failover.close()
 
     def cancel(self) -> None:
-        """End the sessions and their queries; from any thread.
+        """End the sessions and their queries on the nodes. Any thread may call this.
 
         This takes new connections, because one that waits for an answer cannot carry another call.
         """
@@ -281,7 +286,10 @@ def _log_out(login: Login, client: ThriftClient) -> None:
 
 
 def _retryable(call: Callable[[], T]) -> T:
-    """A call that only makes or changes a session. Without an answer it may be repeated at the next node."""
+    """Run a call that only creates or changes a session, and turn a lost response into `Unreachable`.
+
+    Such a call may safely be repeated at the next node.
+    """
     try:
         return call()
     except OutcomeUnknown as error:

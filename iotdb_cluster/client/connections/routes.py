@@ -24,7 +24,7 @@ SILENT_FOR_S = 60.0
 
 
 class Routes:
-    """The client port of the leader of each device, at the time of the reports. None stands for an unknown one.
+    """Maps each device to the client port of its leader, as some reports show it. None stands for an unknown leader.
 
     `layout` names the databases. `reports` are those of the nodes that this client can reach. An outdated route only
     costs time, because every node forwards calls to the leader.
@@ -50,7 +50,7 @@ class Routes:
         return None if header is None else self._addresses.get(header)
 
     def leaders_of(self, devices: Sequence[str]) -> list[Address | None]:
-        """The leader of each of these sorted devices. The devices of a database need no Python loop."""
+        """Return the leader of each of these sorted devices, without a Python loop over the devices of a database."""
         if self._layout is None:
             return [None] * len(devices)
         found: list[Address | None] = []
@@ -86,11 +86,11 @@ class RouteFinder:
         self._silent_until_s: dict[Address, float] = {}
 
     def note_miss(self) -> None:
-        """A write has not gone to its leader."""
+        """Record that a write has not gone to its leader, so that the routes are refreshed sooner."""
         self._has_missed = True
 
     def refresh(self) -> bool:
-        """Ask the nodes again if that is due. Returns True if it was."""
+        """Ask the nodes for their leaders again if that is due, and return True in that case."""
         if monotonic() < self._learned_at_s + (self._after_miss_s if self._has_missed else ROUTES_FOR_S):
             return False
         self._after_miss_s = min(ROUTES_FOR_S, 2 * self._after_miss_s) if self._has_missed else AFTER_MISS_S
@@ -100,7 +100,7 @@ class RouteFinder:
         return True
 
     def _learn(self) -> Routes:
-        """A node knows only the leaders of its own groups, so all nodes are asked.
+        """Build new routes from the reports of all nodes, because a node knows only the leaders of its own groups.
 
         A given address counts before the one that a node has in its cluster, which may lie behind a router.
         """
@@ -118,7 +118,7 @@ class RouteFinder:
         return Routes(layout, self._reports_at(others, layout) | reports)
 
     def _reports_at(self, addresses: Iterable[Address], layout: "Report") -> "dict[Address, Report]":
-        """Ask all nodes at once, so that silent ones share one timeout.
+        """Fetch the reports of some nodes. All are asked at once, so that silent ones share one timeout.
 
         In the client's network, the address of a member may belong to a node of another cluster. That one is left out.
         """

@@ -48,7 +48,7 @@ def _class_of(number: int, message: str) -> type[RequestError] | None:
 
 
 def error_of(number: int, message: str) -> RequestError | None:
-    """The error that a status code stands for; None for success."""
+    """Return the error that a status code stands for, or None for success."""
     if number == StatusCode.SUCCESS_STATUS:
         return None
     kind = _class_of(number, message)
@@ -60,7 +60,7 @@ def error_of_status(status: Any) -> RequestError | None:
 
 
 def error_of_rows(refused: Any) -> RequestError:
-    """The error of a `RefusedRows`. Earlier releases send no kind, so then the wording decides."""
+    """Return the error of a `RefusedRows`. Earlier releases send no kind, so then the wording decides the kind."""
     error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
     sent_kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
     error.kind = sent_kind or kind_by_wording(error.code, error.message)
@@ -89,7 +89,10 @@ def check_tablet(answer: Any) -> None:
 
 
 def typed(error: RemoteError) -> RequestError:
-    """The error for the code of an application exception; the exception itself if its code is unknown."""
+    """Convert a Thrift application exception to the error class of its code.
+
+    If the code has no class, return it as it is.
+    """
     kind = _class_of(error.code, error.message)
     return error if kind is None else kind(error.message)
 
@@ -105,6 +108,9 @@ def is_transient(error: RequestError) -> bool:
 
 
 def _is_restore_at_old_node(error: RequestError) -> bool:
-    """Nodes before 0.5.0 refuse a write during a restore with the code of a wrong type."""
+    """Return True if a node before 0.5.0 has refused a write because of a running restore.
+
+    Such nodes use the code of a wrong type for that.
+    """
     is_about_database = error.code == StatusCode.METADATA_ERROR and error.message.startswith("the database ")
     return is_about_database and BEING_RESTORED in error.message

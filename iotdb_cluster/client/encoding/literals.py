@@ -19,7 +19,7 @@ _OPEN_END = re.compile(r"(?<!\\)(?:\\\\)*\\\Z", re.DOTALL)
 
 
 def literal_of(value: object, rules: Rules = V2020) -> str:
-    """The SQL literal for a value; raises `ValueRefused` if there is none.
+    """Return the SQL literal for a value. Raises `ValueRefused` if there is none.
 
     The 2020 dialect cannot escape quotes. So it refuses a string with both kinds of quotes, or with a backslash at
     its end; tablets can contain it. Times without a zone are in the session's zone.
@@ -52,7 +52,10 @@ def literal_of(value: object, rules: Rules = V2020) -> str:
 
 
 def quoted(text: str) -> str:
-    """The text in quotes that it does not contain; raises `ValueRefused` if it contains both kinds."""
+    """Put a string in a kind of quotes that it does not contain, for the 2020 dialect.
+
+    Raises `ValueRefused` if it contains both kinds, or ends with a backslash that would escape the closing quote.
+    """
     if _OPEN_END.search(text):
         raise ValueRefused(f"{text!r} ends with a backslash, which would escape the closing quote: use insert_tablet")
     for quote in "'\"":

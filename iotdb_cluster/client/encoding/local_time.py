@@ -31,6 +31,8 @@ _Samples = tuple[tuple[int, timedelta], ...]
 
 
 class MachineZone(NamedTuple):
+    """The time zone that was found for this machine."""
+
     zone_id: str
     is_known: bool = True
     """If False, `zone_id` is only the present offset, which is wrong in another season."""
@@ -55,7 +57,9 @@ def machine_zone() -> MachineZone:
 
 
 def _chosen_zone() -> str | None:
-    """A name or a plain offset in `TZ` is the user's choice, even if the C library lacks the right file for it.
+    """Return the zone name or plain offset that `TZ` has, or None.
+
+    That is the user's choice, even if the C library lacks the right file for it.
 
     `GMT-8` is neither. It means eight hours east in `TZ`, and eight hours west as the zone of a session.
     """
@@ -67,7 +71,7 @@ def _chosen_zone() -> str | None:
 
 
 def _claimed_names() -> Iterator[str]:
-    """The names in the machine's settings."""
+    """Yield the zone names that the machine's settings state. They may be wrong."""
     if sys.platform == "win32":
         import tzlocal
 
@@ -101,7 +105,7 @@ def _zone_by_rules() -> str | None:
 
 @lru_cache(1)
 def _closest_zone(this_year: _Samples, history: _Samples) -> str | None:
-    """Of the zones that agree in this year, the one that agrees for the longest time back. This reads all zones.
+    """Return the zone that has the machine's offsets in this year, and for the longest time back. This reads all zones.
 
     Most data is recent, so no number of distant decades makes up for one wrong winter.
     """

@@ -26,13 +26,16 @@ _SHORT_ROWS = 1_000
 
 @value
 class Column:
-    """A value for each row. Rows for which `valid` is False have no value; without `valid` all rows have one."""
+    """One column of a page, with an item for each row.
+
+    Rows for which `valid` is False have no value. Without `valid`, all rows have one.
+    """
 
     values: NDArray[Any]
     valid: Mask | None = None
 
     def to_list(self) -> list[Any]:
-        """Python values, None where there is none. A FLOAT that was written as 4.4 is 4.4, not 4.400000095367432."""
+        """Return Python values, with None for gaps. A FLOAT that was written as 4.4 is 4.4, not 4.400000095367432."""
         is_single = self.values.dtype.type is np.float32
         values: list[Any] = plain_floats(pa.array(self.values)).to_pylist() if is_single else self.values.tolist()
         if self.valid is None:
@@ -51,7 +54,7 @@ class Page:
         return len(self.times)
 
     def select(self, places: Sequence[int]) -> "Page":
-        """The columns at these places, which may repeat."""
+        """Return a page with the columns at these positions, which may repeat."""
         return Page(self.times, tuple(map(self.columns.__getitem__, places)))
 
     def rows_from(self, first: int) -> "Page":
@@ -68,7 +71,7 @@ def plain_floats(column: Any) -> Any:
 
 
 def decode_rows(data: Any, data_types: Sequence[DataType], errors: Sequence[str] = ()) -> Page:
-    """A `TSQueryDataSet` with a column for each of these types; raises `MalformedInput`.
+    """Decode a `TSQueryDataSet` that has a column for each of these types. Raises `MalformedInput`.
 
     `errors` says for each column what becomes of bytes that are not UTF-8: `AS_BYTES`, or as in `bytes.decode`.
     By default, they are replaced.
@@ -85,7 +88,10 @@ def decode_rows(data: Any, data_types: Sequence[DataType], errors: Sequence[str]
 
 
 def decode_series(data: Any, data_types: Sequence[DataType], errors: Sequence[str] = ()) -> list[Page]:
-    """A `TSQueryNonAlignDataSet`: for each column a page of its own. Otherwise as `decode_rows`."""
+    """Decode a `TSQueryNonAlignDataSet` into a separate page for each column.
+
+    The arguments are as for `decode_rows`.
+    """
     if not len(data.timeList) == len(data.valueList) == len(data_types):
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
     pages = []
@@ -138,7 +144,7 @@ def joined(pages: Sequence[Page], data_types: Sequence[DataType]) -> Page:
 
 
 def side_by_side(series: Sequence[Page]) -> Page:
-    """Series with different times as columns over all of these times."""
+    """Join series that have different times into one page, which has a row for each of these times."""
     times = merged_times([each.times for each in series])
     columns = []
     for each in series:

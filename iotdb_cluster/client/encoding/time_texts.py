@@ -1,4 +1,4 @@
-"""Times as people and statements read them.
+"""Formats timestamps as strings that people can read and that statements accept.
 
 Arrow must never format a timestamp that has a zone. It takes the rules from the system's files, even for UTC, and those
 may be outdated, overwritten or missing.
@@ -31,12 +31,12 @@ _FIRST_S, _END_S = (
 
 
 def format_timestamp(time: int, zone: tzinfo = UTC, precision: Precision = Precision.MS) -> str:
-    """One timestamp as `time_texts` shows it."""
+    """Format one timestamp as `time_texts` does."""
     return str(time_texts(pa.array([time]).cast(pa.timestamp(precision.value, zone)))[0])
 
 
 def time_texts(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    """Timestamps in the zone of their column, as a statement takes them: 2024-02-01T10:00:00.000+01:00.
+    """Format timestamps in the zone of their column, as a statement takes them: 2024-02-01T10:00:00.000+01:00.
 
     Times outside the calendar are plain numbers.
     """
@@ -63,7 +63,7 @@ def _strings(*texts: str) -> pa.Array:
 
 
 def cast_in_zone(column: pa.Array, kind: pa.DataType) -> pa.Array:
-    """As Arrow's `cast`, but timestamps become strings and dates by our rules of their zone."""
+    """Cast a column as Arrow does, but use our own rules of time zones to make strings and dates of timestamps."""
     if pa.types.is_timestamp(column.type) and column.type.tz is not None:
         if kind == pa.string():
             return _with_offsets(column, "")
@@ -107,7 +107,7 @@ def _wall_clocks(column: pa.ChunkedArray, offset_minutes: np.ndarray) -> pa.Chun
 
 
 def utc_offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
-    """The zone's offset at each time. Only on a day with a clock change is it looked up for each of them."""
+    """Return the zone's offset at each time. It is looked up per day, and per time only on days with a clock change."""
 
     def offset_s(second: int) -> int:
         # In some zones, the first and the last day reach into years that Python does not have.

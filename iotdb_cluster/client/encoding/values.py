@@ -20,7 +20,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 def type_of(data_type: DataType | str) -> DataType:
-    """A data type or its name; raises `ValueRefused`."""
+    """Return the data type with a name, or a data type as it is. Raises `ValueRefused` for an unknown name."""
     if isinstance(data_type, DataType):
         return data_type
     try:
@@ -30,7 +30,7 @@ def type_of(data_type: DataType | str) -> DataType:
 
 
 def text_of(value: object) -> str:
-    """A value as the text of a row. The server can tell its type: TEXT is in quotes.
+    """Format a value as the string that a row sends. The server can tell its type, because TEXT is in quotes.
 
     Floats keep a decimal point: a series that is created for a number without one is INT64.
     """
@@ -49,7 +49,10 @@ def text_of(value: object) -> str:
 
 
 def time_of(time: object, zone: tzinfo, precision: Precision = Precision.MS) -> int:
-    """A time in the unit of the cluster; `zone` is that of a datetime without one. Raises `ValueRefused`."""
+    """Convert a number or a datetime to a time in the cluster's unit. Raises `ValueRefused`.
+
+    `zone` applies to a datetime that has no zone.
+    """
     given = time
     if isinstance(time, datetime):
         # The timestamps of pandas have nanoseconds, too.

@@ -21,14 +21,14 @@ from iotdb_cluster.types.paths import WILDCARD
 
 
 def notes_for(session: Session, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
-    """The node's warnings about the statement that has just succeeded, and the hints that say more than those."""
+    """Return the node's warnings about the statement that has just succeeded, and the hints that add to them."""
     warning = session.warning or ""  # The queries of the hints replace it.
     hints = hints_for(session, text, found_nothing=found_nothing, columns=columns)
     return [*warning.splitlines(), *[hint for hint in hints if hint.removesuffix(".") not in warning]]
 
 
 def hints_for(session: Session, text: str, *, found_nothing: bool, columns: int | None = None) -> list[str]:
-    """Notes on a statement that has run or failed.
+    """Return hints about a statement that has run or failed, such as a similar name for a path without a match.
 
     `found_nothing` is True if it gave no rows or failed. `columns` is the number of columns of its result.
     """

@@ -36,7 +36,7 @@ class Confirmation:
 
 
 class _Removal(NamedTuple):
-    """The points from `first` to `last` of those series that the patterns match and that are `chosen`."""
+    """The points that a statement removes: from `first` to `last`, in the matching series that `chosen` accepts."""
 
     patterns: Sequence[str]
     first: int = LEAST_TIME
@@ -45,6 +45,8 @@ class _Removal(NamedTuple):
 
 
 class _Count(NamedTuple):
+    """How many series and points a statement would remove, in the form that its message needs."""
+
     series: int
     points: str
     """Such as `5 of 20 points`."""
@@ -53,7 +55,7 @@ class _Count(NamedTuple):
 
 
 def confirmation_for(session: Session, text: str) -> Confirmation | None:
-    """What to tell the user before a statement runs. None if it destroys nothing, or does not parse.
+    """Return what to tell the user before a statement runs. None if it destroys nothing, or does not parse.
 
     Raises `RequestError` if the series cannot be counted.
     """
@@ -103,7 +105,10 @@ def _effects_of(session: Session, text: str) -> list[str]:
 
 
 def _of_into(session: Session, text: str) -> Confirmation | None:
-    """An INTO that only adds points, or writes the same values again, needs no question."""
+    """Count the points that a SELECT INTO would replace by other values.
+
+    Returns None for an INTO that only adds points, or writes the same values again.
+    """
     try:
         with session.query(f"EXPLAIN CHANGES {text}") as result:
             counts = [different for _, points, _, different in result if points]
@@ -131,7 +136,10 @@ def _confirmation(count: _Count, message: str, effects: Sequence[str] = ()) -> C
 
 
 def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | None) -> Confirmation | None:
-    """Without `ttl_ms`, the rule is removed. That deletes points if a shorter rule above it takes over."""
+    """Count the points that setting the TTL of a path would delete now.
+
+    Without `ttl_ms`, the path's rule is removed. That deletes points if a shorter rule above it takes over.
+    """
     above, rules = path.removesuffix(BELOW), schema.ttl_rules()
     is_database = bool(schema.databases([above])) and WILDCARD not in above
     own = {above, above + BELOW} if is_database else {path}
@@ -156,7 +164,7 @@ def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | Non
 
 
 def _of_accepted_clock(session: Session, schema: SchemaLookup, time: int) -> Confirmation:
-    """It has a sentence for each length of TTL."""
+    """Count the points that expire if the cluster accepts a new time. The message has a sentence for each TTL."""
     rules = schema.ttl_rules()
     series = 0
     sentences: list[str] = []
@@ -177,7 +185,10 @@ def _removal_by_ttl(schema: SchemaLookup, rules: Mapping[str, int], ttl_ms: int,
 
 
 def _count(schema: SchemaLookup, removal: _Removal) -> _Count:
-    """If the points cannot be counted, the remark says why. That must not keep the user from deleting them."""
+    """Count the series and points of a removal.
+
+    If the points cannot be counted, the remark says why, because that must not keep the user from deleting them.
+    """
     series = schema.count(removal.patterns)
     is_all = (removal.first, removal.last) == (LEAST_TIME, GREATEST_TIME)
     uncounted = "all points" if is_all else "some or all points"

@@ -19,7 +19,7 @@ from iotdb_cluster.types.ttl_rules import rule_for
 
 
 def parsed(text: str, rules: Rules, session: Session) -> sql.Statement | None:
-    """The statement as the node would read it now. None if it would be refused."""
+    """Parse a statement as the node would now. Returns None if the parser refuses it."""
     precision, zone = session.precision, zone_of(normalised(session.time_zone))
     try:
         return parse(text, rules, zone=zone, now=precision.from_ns(time_ns()), precision=precision)
@@ -70,7 +70,10 @@ class SchemaLookup(NameLookup):
         return found
 
     def ttl_rules(self) -> dict[str, int]:
-        """The times to live in milliseconds, by device or pattern. That of a database stands for both."""
+        """Return the TTLs in milliseconds, by device or pattern.
+
+        A database's TTL is listed for its path and for `path.**`.
+        """
         with self._session.query("SHOW ALL TTL") as result:
             listed = {stored_path(path): FOR_EVER if ttl in (None, "INF") else int(ttl) for path, ttl in result}
         rules = dict(listed)

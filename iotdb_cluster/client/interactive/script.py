@@ -16,7 +16,7 @@ COMMAND = "\\"
 
 
 def first_of(text: str, rules: Rules, start: int = 0) -> tuple[str, int]:
-    """The first statement or command from `start` on, and where it ends. It is empty if there is none.
+    """Return the first statement or command from `start` on, and the position of its end. It is empty if there is none.
 
     A statement ends at `;` outside of quotes and comments, a command with its line. Comments before it are left out.
     """

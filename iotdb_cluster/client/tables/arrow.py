@@ -42,7 +42,9 @@ Table: TypeAlias = "pa.Table | DataFrame | Series | ArrowStream | Mapping[str, A
 
 
 def columns_of(arrow: pa.Table, time: str | None, *others: str) -> tuple[str, dict[str, DataType]]:
-    """The column of times, and the types of the measurements: all other columns with values, except `others`.
+    """Return the name of the time column, and the type of each measurement.
+
+    The measurements are all other columns that have values, except `others`.
 
     Raises `ValueRefused` for columns that can't be written.
     """
@@ -275,7 +277,7 @@ def _only_counts(index: "Index") -> bool:
 
 
 def with_blob_texts(table: pa.Table) -> pa.Table:
-    """The page of a result in the types of its schema, which has a string for a BLOB.
+    """Replace the binary columns of a result's page by strings, which is the type that its schema has for a BLOB.
 
     That is the text of a value that is UTF-8, or else its digits, such as 0x01ff.
     """

@@ -39,6 +39,8 @@ BLOCK_BYTES = 8 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class TableBlock:
+    """A block that was made of rows of the caller's table, with the number of its points."""
+
     block: Block
     rows: Positions
     """The position in the table of each row of the block."""
@@ -183,7 +185,7 @@ def _devices(column: pa.ChunkedArray, prefix: str | None) -> tuple[list[str], ND
 
 
 def _values(column: pa.ChunkedArray, data_type: DataType) -> NDArray[Any]:
-    """The values of a column. Gaps get an arbitrary value."""
+    """Convert an Arrow column to a numpy array of a series' type. Gaps get an arbitrary value."""
     if data_type is DataType.TEXT:
         texts = [b"" if value is None else value for value in column.to_pylist()]
         return object_array([text if isinstance(text, bytes) else text.encode() for text in texts])

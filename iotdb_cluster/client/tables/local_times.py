@@ -31,7 +31,7 @@ DeviceNumbers = Callable[[], NDArray[Any] | None]
 def utc_times(
     local: NDArray[np.int64], zone: tzinfo, precision: Precision = Precision.MS, *, fold: int = 0
 ) -> NDArray[np.int64]:
-    """Local times as times since 1970 UTC, by the rule of `sql.times.timestamp_of`.
+    """Convert local times to times since 1970 UTC, by the rule of `sql.times.timestamp_of`.
 
     When the clocks are set back, some local times come twice; `fold` 1 selects the second one. The offset is looked up
     once a day, and once a minute on days when the clocks change.
@@ -87,7 +87,7 @@ class RepeatedHours:
     def utc_times(
         self, local: NDArray[np.int64], zone: tzinfo, precision: Precision, devices: pa.Array | None
     ) -> NDArray[np.int64]:
-        """Local times as times since 1970 UTC.
+        """Convert the next piece of local times to times since 1970 UTC.
 
         `devices` has the device of each row; None means the same for all. Across pieces, devices must be integers.
         """
@@ -113,7 +113,7 @@ class RepeatedHours:
         return times
 
     def rewind(self) -> None:
-        """The next piece is the first one again."""
+        """Start over, so that the next piece counts as the first one again."""
         self._pieces, self._answers, self._position = [], [], 0
 
     def settle(self) -> bool:
@@ -131,7 +131,7 @@ class RepeatedHours:
         return has_changed
 
     def _judged(self, rows: _RepeatedRows) -> tuple[NDArray[np.bool_], bool]:
-        """A mask of the rows in the second hour, and whether the order of some night is not that of time."""
+        """Return a mask of the rows in the second hour, and whether the rows of some night are out of order."""
         is_second, is_guessed = np.zeros(len(rows.local), np.bool_), False
         order = np.lexsort((rows.nights, rows.devices))
         is_next = (np.diff(rows.nights[order]) != 0) | (np.diff(rows.devices[order]) != 0)
@@ -153,7 +153,7 @@ def _device_numbers(devices: pa.Array | None, rows: NDArray[np.intp]) -> NDArray
 
 
 def _in_second_hour(local: NDArray[np.int64]) -> NDArray[np.bool_]:
-    """A mask of the second hour among the repeated times of one device and night.
+    """Mark the rows of the second hour among the repeated times of one device and night.
 
     In the order of time, the clock steps back once. In any other order, such as 02:00, 02:00, 02:15, 02:15, the second
     of two equal times is the later one.

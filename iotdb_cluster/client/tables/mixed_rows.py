@@ -83,13 +83,13 @@ class MixedRows:
             yield MeasuredValues(name, rows[origins[is_own]], numbers[is_own])
 
     def single_values(self) -> "tuple[MixedRows, Positions]":
-        """A row for each value, and the position of the row that it comes from."""
+        """Split the rows so that each has one value. Also returns the position of the row that each comes from."""
         fields, origins, field_of, starts = self.cells()
         shapes = Shapes(fields, np.arange(len(fields)), np.arange(len(fields) + 1))
         return replace(self.take(origins), shapes=shapes, shape_of=field_of, starts=starts), origins
 
     def cells(self) -> tuple[list[Field], Positions, Positions, Positions]:
-        """The fields of all rows. Then for each value: its row, its field, and its position in `numbers`."""
+        """Return the fields that the rows use, and for each value its row, its field, and its position in `numbers`."""
         rows, numbers, positions = self.shapes.cells(self.shape_of, self.starts)
         used, field_of = np.unique(numbers, return_inverse=True)
         return [self.shapes.fields[number] for number in used.tolist()], rows, field_of, positions

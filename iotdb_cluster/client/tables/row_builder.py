@@ -19,7 +19,7 @@ class PackedRow(NamedTuple):
 
 
 def struct_format(types: Sequence[DataType]) -> str:
-    """The format for `struct.pack` of a row with these types. For a string, pack the result of `add_text`."""
+    """Return the format for `struct.pack` of a row with these types. For a string, pack the result of `add_text`."""
     return "".join(["d" if each in (DataType.FLOAT, DataType.DOUBLE) else "q" for each in types])
 
 
@@ -36,22 +36,22 @@ class RowBuilder:
         return len(self._rows)
 
     def add_shape(self, shape: Shape) -> int:
-        """Return the number by which rows name this shape."""
+        """Register a list of fields, and return the number by which rows refer to it."""
         self.shapes.append(shape)
         return len(self.shapes) - 1
 
     def add_text(self, text: str) -> int:
-        """Return the number that stands for this string in a row."""
+        """Store a string, and return the number that stands for it in a row."""
         self._texts.append(text.encode())
         return len(self._texts) - 1
 
     def add_row(self, device: str, row: PackedRow) -> None:
-        """`device` is a path in stored form."""
+        """Append a row of a device. `device` is a path in stored form."""
         self._devices.append(device)
         self._rows.append(row)
 
     def rows_at(self, times: Times) -> MixedRows:
-        """All rows, with one time for each. If a shape has a name twice, the last value counts."""
+        """Return all rows with these times, one for each row. If a shape has a name twice, the last value counts."""
         shape_of = np.array([row.shape_number for row in self._rows], np.intp)
         shapes = Shapes.of(self.shapes)
         shapes = shapes.with_last_of_each([field.name for field in shapes.fields])
