@@ -317,7 +317,7 @@ class BackgroundNode:
                 "damaged, 'iotdb-cluster rejoin'"
             )
         # If this directory has a member already, starting that node may be just what restores a majority.
-        if not self.is_running and self._identifier() not in (node.identifier for node in report.members):
+        if not self.is_running and self._identifier() not in [node.identifier for node in report.members]:
             _check_replaceable(gone, report)
         self._put_other_cluster_aside(report)
         return self._take_place_of(gone, report, timeout_s)
