@@ -16,7 +16,7 @@ from tests.project.pages import GUIDE, INTERNALS, MANUAL, PROJECT, blocks_in
 
 PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS]
 REFERENCE = PROJECT / "docs" / "reference.md"
-REDIRECTS = {"moving-from-iotdb.md", "troubleshooting.md"}
+REDIRECTS = {"moving-from-iotdb.md"}
 """These pages only lead to another one, for messages and links that name them."""
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
