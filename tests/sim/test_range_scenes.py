@@ -77,6 +77,7 @@ def assert_serves_day(scene, day):
     assert [row for row in expected if row[0] // DAY_MS == day] == rows
 
 
+@pytest.mark.long
 def test_three_replicas_that_start_with_damage_serve_other_times_and_repair_each_other():
     scene = plant()
     paths = [file_of_day(scene, node, day) for day, node in enumerate(scene.nodes)]
@@ -118,6 +119,7 @@ def test_a_repaired_replica_keeps_its_files_open_between_readers():
         assert first is second
 
 
+@pytest.mark.long
 def test_two_survivors_repair_each_other_while_both_damaged_ranges_are_being_written(monkeypatch):
     offer_store = FileOffers.offer_store
 
@@ -154,6 +156,7 @@ def test_two_survivors_repair_each_other_while_both_damaged_ranges_are_being_wri
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victim", [0, pytest.param(1, marks=pytest.mark.long)], ids=["receiver", "source"])
 @pytest.mark.parametrize("moment", ["fetch", pytest.param("install", marks=pytest.mark.long)])
 def test_a_repair_between_two_damaged_survivors_outlasts_a_kill(victim, moment):
@@ -179,6 +182,7 @@ def test_a_repair_between_two_damaged_survivors_outlasts_a_kill(victim, moment):
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 def test_a_range_that_nobody_has_is_named_holds_up_no_other_and_waits_for_a_person(tmp_path, monkeypatch):
     monkeypatch.setattr("iotdb_cluster.apps.backup.sources.REPAIR_WAIT_S", 0.1)
     scene = plant()
@@ -212,6 +216,7 @@ def test_a_range_that_nobody_has_is_named_holds_up_no_other_and_waits_for_a_pers
     assert_serves_day(scene, 2)
 
 
+@pytest.mark.long
 def test_a_range_that_only_an_absent_node_has_waits_for_it_although_it_needs_a_snapshot():
     scene = plant()
     *survivors, absent = scene.nodes
@@ -233,6 +238,7 @@ def test_a_range_that_only_an_absent_node_has_waits_for_it_although_it_needs_a_s
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 def test_a_backup_takes_each_range_from_the_survivor_that_has_it(tmp_path):
     scene = plant()
     *survivors, dead = scene.nodes
@@ -250,6 +256,7 @@ def test_a_backup_takes_each_range_from_the_survivor_that_has_it(tmp_path):
     scene.compare_all_replicas()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_killed", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_snapshots_and_moves_end_although_all_their_sources_are_damaged(is_killed):
     scene = plant()
