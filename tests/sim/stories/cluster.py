@@ -43,7 +43,7 @@ class Cluster(MovingScene):
         self.hardware.store_settings = setup.store_settings
         # The invariants of Raft have their own seeds. Here, their reads would cost time and fill the caches.
         self.watch.is_on = False
-        self.watch.attach = lambda member, incarnation: None
+        self.watch.attach = lambda member, incarnation, removes_replaced: None
         for node in self.nodes:
             node.longest_job_ms = setup.job_ms
             node.old_starts = int(setup.is_upgraded)
