@@ -51,7 +51,10 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined_if
 from iotdb_cluster.types.ttl_rules import expired_for
 
 REOPENED_MAX = 1_024
-"""A query forgets the oldest ones beyond that. Then further points of these times are reported as a loss."""
+"""The most reopened time ranges that a query remembers.
+
+Beyond that it forgets the oldest, and then reports further points in these ranges as a loss.
+"""
 
 
 Step = (
@@ -67,12 +70,18 @@ Step = (
 
 
 class PlanOutdated(ChangeRunning):
-    """An entry was planned from a state that has changed since. It had no effect, and may be planned again."""
+    """Raised when an entry was planned from a state that has changed since.
+
+    It had no effect, and may be planned again.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ContinuousQueries:
-    """An immutable value. All tuples but `incomplete` are sorted."""
+    """The meta group's state of all continuous queries, with their losses and the expiry of the databases they read.
+
+    It is immutable. All tuples but `incomplete` are sorted.
+    """
 
     queries: tuple[ContinuousQuery, ...] = ()
     expired: PathTimes = ()
@@ -82,15 +91,18 @@ class ContinuousQueries:
     """
     guarded: tuple[GuardedExpiry, ...] = ()
     losses: tuple[Loss, ...] = ()
-    """They outlive their query, until somebody clears them. Mere notices end with their query."""
+    """The loss records of the queries. They outlive their query until somebody clears them, but notices end with it."""
     incomplete: tuple[IncompleteRecord, ...] = ()
-    """In the order of their entries. Like `expired`, they also concern the queries that are created later."""
+    """The records of time ranges that lack raw points, in the order of their log entries.
+
+    Like `expired`, they also concern queries that are created later.
+    """
 
     # -- questions ---------------------------------------------------------------------------------------------------
 
     @property
     def digest(self) -> bytes:
-        """It changes when a query is added or dropped."""
+        """A hash of the set of queries, which changes when a query is added or dropped."""
         names = each(self.queries, lambda query: text(query.name) + i64(query.created) + text(query.statement))
         return blake2b(names, digest_size=16).digest()
 
@@ -107,11 +119,11 @@ class ContinuousQueries:
         return [query for query in self.queries if query.reads_from(database)]
 
     def feeders_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
-        """The queries whose results this one may read."""
+        """The queries whose results `query` may read."""
         return [other for other in self.queries if other.feeds(query)]
 
     def upstream_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
-        """The queries whose results reach this one, also through others."""
+        """The queries whose results reach `query`, directly or through other queries."""
         found, unvisited = dict[str, ContinuousQuery](), [query]
         while unvisited:
             new = [other for other in self.feeders_of(unvisited.pop()) if other.name not in found]
@@ -205,13 +217,19 @@ class ContinuousQueries:
         return self._with(changed)._with_mended(step.database, deleted, lambda record: True)
 
     def with_incomplete(self, record: IncompleteRecord) -> "ContinuousQueries":
-        """Freeze the results of some ranges, unless the record is known."""
+        """Return the state with a record of incomplete time ranges added, which freezes the results there.
+
+        A record that is already known changes nothing.
+        """
         if self.has_record(record.database, record.id):
             return self
         return replace(self._without_reopened(record), incomplete=with_record(self.incomplete, record))
 
     def with_merged(self, saved: IncompleteRecord) -> "ContinuousQueries":
-        """As `with_incomplete`, for a record of a backup. Its merge may undo a DELETE that had mended the record."""
+        """Return the state with a merged backup's record of incomplete time ranges added, as `with_incomplete` does.
+
+        If the record is already known, the merge may undo a DELETE that had resolved some of its ranges.
+        """
         if not self.has_record(saved.database, saved.id):
             return self.with_incomplete(saved)
         records = tuple(
@@ -221,7 +239,10 @@ class ContinuousQueries:
         return self if records == self.incomplete else replace(self._without_reopened(saved), incomplete=records)
 
     def _without_reopened(self, record: IncompleteRecord) -> "ContinuousQueries":
-        """Reopened results within a record are frozen, too, because their points may be gone now."""
+        """Return the state without the reopened time ranges that an incomplete record affects.
+
+        Their results are frozen again, because their points may be gone now.
+        """
         changed: list[ContinuousQuery] = []
         for query in self.readers_of(record.database):
             reached = [query.affected_by(one.span, is_source=True) for one in record.ranges]
@@ -233,9 +254,10 @@ class ContinuousQueries:
         return self._with(changed)
 
     def after_refill(self, change: RangesChanged) -> "ContinuousQueries":
-        """Compute the refilled times again. The runs list those losses again that are still true.
+        """Return the state after a merge has restored lost points: the queries compute the refilled time ranges again.
 
-        A loss stays if its points may have expired, because no run could find it again.
+        The losses there are withdrawn, and the runs list again those that are still true. A loss stays if its points
+        may have expired, because no run could find it again.
         """
         after = self._with_mended(
             change.database, change.refilled, lambda record: record.is_lost_file and record.id not in change.also_lost
@@ -312,7 +334,11 @@ class ContinuousQueries:
         return after if self.find(name) is None else after._with_losses(confirmations_in(cleared))
 
     def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
-        """The step of the query ends, so that a run with the former rules writes nothing more."""
+        """Return the state in which a query uses new time zone rules, unless the query has moved on since the entry was
+        made.
+
+        The query's current step ends, so that a run with the former rules writes nothing more.
+        """
         query = self.find(step.name)
         if query is None or query.step != (step.name, step.created, step.round):
             return self
@@ -351,13 +377,19 @@ class ContinuousQueries:
     # -- other entries -----------------------------------------------------------------------------------------------
 
     def with_new_database(self, database: str) -> "ContinuousQueries":
-        """Guard a database from its creation if a query reads it. Otherwise a TTL of a pattern could come first."""
+        """Return the state after a database was created: if a query reads it, its expiry is guarded from the start.
+
+        Otherwise the TTL of a pattern could delete points before the guard begins.
+        """
         if not self.readers_of(database):
             return self
         return replace(self, guarded=tuple(sorted([*self.without(database).guarded, GuardedExpiry(database)])))
 
     def with_new_ttl(self, rule: str) -> "ContinuousQueries":
-        """Withdraw the allowed deletions, and begin the wait anew. Older points may come in, or expire, from now on."""
+        """Return the state after a TTL has changed: the guarded databases that it concerns may delete nothing for now.
+
+        Their wait for queries begins anew, because older points may come in, or expire, from now on.
+        """
         path = rule.removesuffix(BELOW)
         guarded = [
             GuardedExpiry(guard.database)
@@ -368,7 +400,11 @@ class ContinuousQueries:
         return replace(self, guarded=tuple(guarded))
 
     def without(self, database: str) -> "ContinuousQueries":
-        """Forget a dropped database. What it had lost stays known if a query may have results of it."""
+        """Return the state without a dropped database.
+
+        Its expired and incomplete time ranges stay known if a query reads or writes it, and so may have results from
+        it.
+        """
         after = replace(self, guarded=tuple(guard for guard in self.guarded if guard.database != database))
         if any(query.watches(database) for query in self.queries):
             return after
@@ -379,11 +415,17 @@ class ContinuousQueries:
     # -- snapshots ---------------------------------------------------------------------------------------------------
 
     def encode_rules(self) -> bytes:
-        """The section of format 4. Empty if there is nothing to store."""
+        """Encode the queries and the expired times as a snapshot section (format 4).
+
+        Empty if there is nothing to store.
+        """
         return RulesAdded(self.queries, self.expired).encode() if self.queries or self.expired else b""
 
     def encode_upkeep(self) -> bytes:
-        """The section of format 5, which follows that of format 4. Empty if there is nothing to store."""
+        """Encode the queries' upkeep, the guarded databases and the losses as a snapshot section (format 5).
+
+        It follows the section of format 4, and is empty if there is nothing to store.
+        """
         upkeeps = [query.upkeep for query in self.queries]
         if not (self.guarded or self.losses or any(upkeep != Upkeep() for upkeep in upkeeps)):
             return b""
@@ -398,7 +440,10 @@ class ContinuousQueries:
         return ContinuousQueries(queries, self.expired, guarded, read_losses(reader))
 
     def encode_pauses(self) -> bytes:
-        """The section of format 6, which follows that of format 5. Empty if there is nothing to store."""
+        """Encode the pauses in the waits of guarded databases as a snapshot section (format 6).
+
+        It follows the section of format 5, and is empty if there is nothing to store.
+        """
         pauses = [guard.pause for guard in self.guarded]
         return each(pauses, WaitPause.encode) if any(pause != WaitPause() for pause in pauses) else b""
 
@@ -410,7 +455,10 @@ class ContinuousQueries:
         return replace(self, guarded=tuple(guarded))
 
     def encode_deferrals(self) -> bytes:
-        """The section of format 8, which follows that of format 4. Empty if there is nothing to store."""
+        """Encode each query's `deferred_from` as a snapshot section (format 8).
+
+        It follows the section of format 4, and is empty if there is nothing to store.
+        """
         times = [query.deferred_from for query in self.queries]
         return each(times, i64) if any(time != NOTHING_DEFERRED for time in times) else b""
 
@@ -421,7 +469,10 @@ class ContinuousQueries:
         return self._with(query._replace(deferred_from=time) for query, time in zip(self.queries, times, strict=True))
 
     def encode_waiting(self) -> bytes:
-        """A section of format 9, which follows that of format 4. Empty if there is nothing to store."""
+        """Encode the results that wait because of the limit on series as a snapshot section (format 9).
+
+        It follows the section of format 4, and is empty if there is nothing to store.
+        """
         records = [WaitingQuery(query.name, query.waiting) for query in self.queries if query.waiting]
         return each(records, encode_record) if records else b""
 
@@ -430,7 +481,10 @@ class ContinuousQueries:
         return self._with(query._replace(waiting=by_name.get(query.name)) for query in self.queries)
 
     def encode_incomplete(self) -> bytes:
-        """A section of format 9, which follows that of format 5. Empty if there is nothing to store."""
+        """Encode the records of incomplete time ranges as a snapshot section (format 9).
+
+        It follows the section of format 5, and is empty if there is nothing to store.
+        """
         return each(self.incomplete, encode_record) if self.incomplete else b""
 
     def with_incomplete_section(self, reader: PayloadReader) -> "ContinuousQueries":
@@ -438,12 +492,15 @@ class ContinuousQueries:
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
-    """Rules that give each device the later of its two expired times."""
+    """Merge two maps from device or pattern to expired time, so that each device gets the later of its two times."""
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
 
 
 def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:
-    """Join those of a device only where they touch, because they must never cover too much."""
+    """Merge new reopened time ranges into the known ones, and keep the newest `REOPENED_MAX`.
+
+    The ranges of a device are joined only where they touch, because they must never cover too much.
+    """
     if not new:
         return known
     joined = joined_if_near(sorted([*known, *new]), key=lambda one: one.device)

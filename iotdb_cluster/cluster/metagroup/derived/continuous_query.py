@@ -20,30 +20,30 @@ EVERY_DEVICE = ""
 NOTHING_DEFERRED = ALL_TIMES.last
 
 _WITH_REACH = -1
-"""In the place of `look_back`, it says that a `Reach` and the real `look_back` follow."""
+"""A marker, encoded in the place of `look_back`, which says that a `Reach` and the real `look_back` follow."""
 _WITH_RISE_GAP = -2
-"""As `_WITH_REACH`, which has no room for `rise_gap`."""
+"""A marker like `_WITH_REACH`, for a `Reach` that also has a `rise_gap`."""
 _WITH_RULES = -3
-"""In the same place, it says that `RecordedRules` come first."""
+"""A marker, encoded in the place of `look_back`, which says that `RecordedRules` come first."""
 _DAY_S = 86_400
 
 
 class Reach(NamedTuple):
-    """How far a point counts beyond its own windows. Only time-weighted aggregates have a reach."""
+    """How far a point can affect results outside its own windows. Only time-weighted aggregates have such a reach."""
 
     max_gap: int = 0
-    """A value holds for at most so long after its point."""
+    """The longest time for which the value of a point holds."""
     line_gap: int = 0
-    """A line leads to a point from at most so long before it. It is 0 without lines."""
+    """The longest distance between two points that linear interpolation connects. It is 0 without interpolation."""
     rise_gap: int = 0
-    """An `increase` without 'max_gap' bridges gaps up to this length. It needs `Feature.METER_QUERIES`.
+    """The longest gap that an `increase` without 'max_gap' bridges. It needs `Feature.METER_QUERIES`.
 
     It is 0 without such a call, and for a query of format 6, which bridges a day.
     """
 
     @property
     def longest_gap(self) -> int:
-        """A point affects results for at most so long after its time."""
+        """The longest time after a point in which the point can still affect results."""
         return max(self.max_gap, self.rise_gap)
 
     def encode(self) -> bytes:
@@ -68,9 +68,10 @@ def read_rules(reader: PayloadReader) -> RecordedRules:
 
 
 class Reopened(NamedTuple):
-    """Times before an expiry whose results stem only from points that were written after it, and that still exist.
+    """An expired time range whose results may still be computed again, because none of their points is missing.
 
-    So these results may be computed again. `device` is a target, or `EVERY_DEVICE`.
+    These results stem only from points that were written after the expiry, and that still exist. `device` is a target
+    device, or `EVERY_DEVICE`.
     """
 
     device: str
@@ -86,7 +87,10 @@ class Reopened(NamedTuple):
 
 
 class Upkeep(NamedTuple):
-    """The part of a query's state that needs `Feature.QUERY_UPKEEP`."""
+    """A continuous query's late and reopened time ranges, and when it last caught up.
+
+    It needs `Feature.QUERY_UPKEEP`.
+    """
 
     late: Backlog = Backlog()
     """The part of the backlog at which points of sources were written. The rest is only checked again."""
@@ -122,13 +126,13 @@ class ContinuousQuery(NamedTuple):
     error: str = ""
     upkeep: Upkeep = Upkeep()
     reach: Reach = Reach()
-    """It needs `Feature.WEIGHTED_QUERIES`."""
+    """How far a point affects results outside its own windows. It needs `Feature.WEIGHTED_QUERIES`."""
     rules: RecordedRules | None = None
     """The rules of `time_zone` for all its windows. None for a fixed offset, and before `Feature.RECORDED_ZONES`."""
     deferred_from: int = NOTHING_DEFERRED
-    """From this time on, empty windows may lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
+    """The time from which empty windows may still lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
     waiting: WaitingResults | None = None
-    """It needs `Feature.WAITING_RESULTS`."""
+    """The results that the limit on series has refused so far, if any. It needs `Feature.WAITING_RESULTS`."""
 
     @property
     def first_pending(self) -> int:
@@ -137,28 +141,37 @@ class ContinuousQuery(NamedTuple):
 
     @property
     def waiting_from(self) -> int:
-        """The earliest time at which a result may wait for room for its series."""
+        """The earliest time at which a result may be waiting because the limit on series has refused its target."""
         return ALL_TIMES.last if self.waiting is None else self.waiting.first
 
     @property
     def never_computed_from(self) -> int:
-        """The start of the span without an end."""
+        """The time from which windows were never computed. It is the start of the backlog's span without an end."""
         return max(span.first for span in self.backlog.taken if span.last == ALL_TIMES.last)
 
     @property
     def step(self) -> tuple[str, int, int]:
-        """Names the next step of the backlog. An earlier query of the same name has another time of creation."""
+        """The identity of the query's next step: its name, its time of creation, and the round of its backlog.
+
+        The time of creation distinguishes it from an earlier query of the same name.
+        """
         return self.name, self.created, self.backlog.round
 
     def reads_from(self, database: str) -> bool:
         return overlap(self.reads, [database + BELOW])
 
     def watches(self, database: str) -> bool:
-        """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
+        """Return True if changes in a database concern this query, because it reads or writes there.
+
+        Targets count because a former leader may still write an outdated result, which must be corrected.
+        """
         return self.reads_from(database) or overlap(self.writes, [database + BELOW])
 
     def affected_by(self, span: MarkedSpan, *, is_source: bool) -> MarkedSpan:
-        """The times of the windows that a change affects. A run finds the earlier windows that a line reaches."""
+        """Widen a changed time range to the windows that it affects.
+
+        A run finds the earlier ones that interpolation reaches.
+        """
         last = min(ALL_TIMES.last, span.last + self.reach.longest_gap) if is_source else span.last
         return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)
 
@@ -167,7 +180,10 @@ class ContinuousQuery(NamedTuple):
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """The layout of format 4, with rules and a reach if they exist. The other later fields are left out."""
+        """Encode the query in the layout of format 4, plus its zone rules and reach if any.
+
+        Other later fields are left out.
+        """
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
         rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)
         times = i64(self.created) + rules + self.reach.encode() + i64(self.look_back)
@@ -195,7 +211,7 @@ class ContinuousQuery(NamedTuple):
 
 
 class WaitPause(NamedTuple):
-    """The part of a wait in which the cluster did not run. It needs `Feature.EXPIRY_PAUSES`."""
+    """How long the cluster was down while expiry waited for queries. It needs `Feature.EXPIRY_PAUSES`."""
 
     last_round: int = 0
     """The time of the last round of expiry. It is 0 if nothing waits, or if the time is unknown."""
@@ -218,11 +234,11 @@ class GuardedExpiry(NamedTuple):
     waits_for: tuple[str, ...] = ()
     """The queries for which expired points are kept."""
     since: int = 0
-    """The time at which that wait began."""
+    """The time at which expiry began to wait for those queries."""
     pause: WaitPause = WaitPause()
 
     def encode(self) -> bytes:
-        """The layout of format 5, which lacks `pause`."""
+        """Encode the record in the layout of format 5, which lacks `pause`."""
         return text(self.database) + encode_path_times(self.allowed) + each(self.waits_for, text) + i64(self.since)
 
     @classmethod

@@ -27,25 +27,30 @@ from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.spans import MarkedSpan
 
 RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
-"""The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
+"""The first bytes that tell the kinds of CONTINUOUS_QUERY entries apart.
+
+They differ from those of BACKUP entries, because a restore sends both.
+"""
 _ADDED, _ADVANCED_WITH_NOTES, _TAKEN_OVER, _LOSSES_CLEARED = b"\x14", b"\x15", b"\x16", b"\x17"
-"""These need `Feature.QUERY_UPKEEP`."""
+"""The first bytes of the entries that need `Feature.QUERY_UPKEEP`."""
 _EXPIRY_ALLOWED = b"\x18"
-"""It needs `Feature.WAITING_EXPIRY`."""
+"""The first byte of an `ExpiryAllowed` entry. It needs `Feature.WAITING_EXPIRY`."""
 _EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
-"""It needs `Feature.EXPIRY_PAUSES`."""
+"""The first byte of an `ExpiryAllowed` entry with a pause and `pipe_wait`. It needs `Feature.EXPIRY_PAUSES`."""
 _ADVANCED_WITH_DEFERRAL = b"\x1a"
-"""It needs `Feature.DEFERRED_WINDOWS`."""
+"""The first byte of a `ContinuousQueryAdvanced` entry with `deferred_from`. It needs `Feature.DEFERRED_WINDOWS`."""
 _ADVANCED_WITH_WAITING = b"\x1b"
-"""It needs `Feature.WAITING_RESULTS`."""
+"""The first byte of a `ContinuousQueryAdvanced` entry with `waiting`. It needs `Feature.WAITING_RESULTS`."""
 RANGES_CHANGED = b"\x1c"
-"""It needs `Feature.INCOMPLETE_RANGES`."""
+"""The first byte of an `IncompleteRangesChanged` entry. It needs `Feature.INCOMPLETE_RANGES`."""
 _ZONE_RULES_ADOPTED = b"\x1f"
-"""It needs `Feature.RECORDED_ZONES`."""
+"""The first byte of a `ZoneRulesAdopted` entry. It needs `Feature.RECORDED_ZONES`."""
 
 
 class RulesAdded(NamedTuple):
-    """New queries and expired times. Only a restore brings `ttls`, and then existing names are skipped.
+    """A log entry that adds continuous queries and expired times.
+
+    Only a restore brings `ttls`, and it skips the queries whose names exist.
 
     Each replica compares the new queries with the known ones. From format 5 on, `ContinuousQueryAdded` avoids that.
     """
@@ -66,7 +71,9 @@ class RulesAdded(NamedTuple):
 
 
 class ContinuousQueryAdded(NamedTuple):
-    """A query that the proposer has checked against the queries with this `digest`. It has no effect on others.
+    """A log entry that adds a continuous query, which the proposer has checked against the existing queries.
+
+    The entry has no effect unless the existing queries still have this `digest`.
 
     The queries named in `repeated` compute all their windows again, because the new one needs results that expired.
     """
@@ -91,7 +98,7 @@ class ContinuousQueryDropped(NamedTuple):
 
 
 class ContinuousQueryTakenOver(NamedTuple):
-    """The query of this name and time of creation runs as another user from now on."""
+    """A log entry that makes the continuous query with this name and time of creation run as another user."""
 
     name: str
     created: int
@@ -122,7 +129,7 @@ class PointsChanged(NamedTuple):
 
 
 class RunNotes(NamedTuple):
-    """What a run has found out. `gaps` are further times that it has to compute."""
+    """What a run of a continuous query reports to the meta group. `gaps` are more time ranges that need computing."""
 
     time: int = 0
     losses: tuple[Loss, ...] = ()
@@ -140,7 +147,10 @@ class RunNotes(NamedTuple):
 
 
 class ContinuousQueryAdvanced(NamedTuple):
-    """The first three fields are the `ContinuousQuery.step` that was made. `notes` are None before format 5."""
+    """A log entry that records the progress or the error of a continuous query after one step.
+
+    The first three fields are the `ContinuousQuery.step` that was made. `notes` is None before format 5.
+    """
 
     name: str
     created: int
@@ -150,9 +160,9 @@ class ContinuousQueryAdvanced(NamedTuple):
     error: str
     notes: RunNotes | None = None
     deferred_from: int = NOTHING_DEFERRED
-    """It replaces that of the query."""
+    """The new value of the query's `deferred_from`."""
     waiting: WaitingResults | None = None
-    """It replaces that of the query, too."""
+    """The new value of the query's `waiting`."""
 
     def encode(self) -> bytes:
         numbers = i64(self.created) + i64(self.round) + i64(self.until)
@@ -184,7 +194,10 @@ class ContinuousQueryAdvanced(NamedTuple):
 
 
 class ZoneRulesAdopted(NamedTuple):
-    """A query follows these rules from now on. It has no effect unless the query is still at this `step`."""
+    """A log entry that gives a continuous query new time zone rules.
+
+    It has no effect unless the query is at this step.
+    """
 
     name: str
     created: int
@@ -202,7 +215,7 @@ class ZoneRulesAdopted(NamedTuple):
 
 
 class SeenQuery(NamedTuple):
-    """A query as the planner of an expiry saw it. It loses its points up to `cut`.
+    """The progress of a continuous query, as seen by the node that planned an expiry. It loses its points up to `cut`.
 
     `round` is given if the query writes to the database, because its next results must not be deleted unread.
     """
@@ -228,15 +241,16 @@ class PipeWait(IntEnum):
 
     LASTS = 0
     ENDS = 1
-    """A disk is low. What the pipes have yet to send of the expired times is lost."""
+    """The wait ends because a disk is low. Expired points that the pipes have not sent yet are lost."""
     ENDS_WITHOUT_REPORT = 2
-    """As before, and a data group has not reported its changes. So any of these times may be lost."""
+    """The wait ends as with `ENDS`, but a data group has not reported its changes. So any expired point may be lost."""
 
 
 class ExpiryAllowed(NamedTuple):
-    """The data groups may delete more points of a database, or fewer.
+    """A log entry that sets how far the data groups of a guarded database may delete expired points.
 
-    It has no effect unless `basis` and `seen` still hold. With `ends_guard`, the groups follow the TTL alone from now.
+    The limit may move in either direction. The entry has no effect unless `basis` and `seen` still hold. With
+    `ends_guard`, the groups follow the TTL alone from now on.
     """
 
     expiry: GuardedExpiry
@@ -248,7 +262,7 @@ class ExpiryAllowed(NamedTuple):
 
     @property
     def has_pause(self) -> bool:
-        """True if it needs the layout of format 6, which has the pause and `pipe_wait`."""
+        """True if the entry needs the layout of format 6, which adds the pause and `pipe_wait`."""
         return self.expiry.pause != WaitPause() or self.pipe_wait is not PipeWait.LASTS
 
     def encode(self) -> bytes:

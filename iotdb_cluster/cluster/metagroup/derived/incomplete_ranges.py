@@ -14,16 +14,16 @@ from iotdb_cluster.types.patterns import BELOW, Pattern, overlap
 from iotdb_cluster.types.spans import MarkedSpan, subtracted, within
 
 RANGES_MAX = 1_024
-"""A record has at most so many ranges. Their author must widen them beforehand."""
+"""The most ranges in one record. Whoever creates a record with more must first merge them into wider ones."""
 MENDED_MAX = 256
-"""A record forgets the oldest ones beyond that. Their results are frozen again."""
+"""The most mended ranges that a record remembers. Beyond that it forgets the oldest, whose results are frozen again."""
 MERGES_MAX = 32
-"""The oldest records of a database's merges are joined beyond that."""
+"""The most records of merged backups per database. Beyond that, the oldest two are joined."""
 
 
 @dataclass(frozen=True)
 class SeriesTimes:
-    """The series of a pattern of the current dialect, from `first` to `last`, both included."""
+    """A time range, from `first` to `last` inclusive, of the series that match a pattern of the current dialect."""
 
     pattern: Annotated[str, 1]
     first: Annotated[int, 2]
@@ -31,7 +31,8 @@ class SeriesTimes:
     is_cut: Annotated[bool, 4] = False
     """True if a merge brings the points after `last`. The window around that time then has only a part of them."""
     is_deleted: Annotated[bool, 5] = False
-    """True if a DELETE has mended this range, and false if a merge has refilled it."""
+    """For a range that is no longer incomplete: True if a DELETE has emptied it, and False if a merge has refilled it.
+    """
 
     @property
     def span(self) -> MarkedSpan:
@@ -47,19 +48,22 @@ class SeriesTimes:
 
 @dataclass(frozen=True)
 class IncompleteRecord:
-    """What one lost file or one merge has left incomplete in a database."""
+    """The time ranges of a database that lack points because of one lost file or one merged backup."""
 
     database: Annotated[str, 1]
     id: Annotated[bytes, 2]
-    """That of the `FileLoss`, or a digest of a merge's ranges. A database records each id only once."""
+    """The id of the `FileLoss`, or a digest of a merge's ranges. A database records each id only once."""
     is_lost_file: Annotated[bool, 3]
     ranges: Annotated[tuple[SeriesTimes, ...], 4]
     mended: Annotated[tuple[SeriesTimes, ...], 5] = ()
-    """Nothing is missing here any more: a merge has brought the points back, or a DELETE has named them."""
+    """The ranges that lack nothing any more: a merge has brought the points back, or a DELETE has named them."""
 
     @classmethod
     def of_loss(cls, database: str, loss: FileLoss) -> "IncompleteRecord":
-        """Nobody knows which series a damaged file had."""
+        """Build the record for a lost file.
+
+        It covers all series of the database, because those of the file are unknown.
+        """
         ranges = tuple(SeriesTimes(database + BELOW, span.first, span.last) for span in loss.spans)
         return cls(database, loss.id, is_lost_file=True, ranges=ranges)
 
@@ -78,7 +82,7 @@ class IncompleteRecord:
         return subtracted(spans, [one.span for one in self.mended if one.parsed.matches(series)]) if spans else []
 
     def near(self, times: MarkedSpan) -> "IncompleteRecord":
-        """Only the ranges that touch some times."""
+        """Return a copy of the record with only the ranges that overlap `times`."""
         return replace(self, ranges=tuple(one for one in self.ranges if within([one.span], times)))
 
     def after_mending(self, mended: Sequence[SeriesTimes]) -> "IncompleteRecord":
@@ -86,10 +90,11 @@ class IncompleteRecord:
         return replace(self, mended=(*self.mended, *new)[-MENDED_MAX:]) if new else self
 
     def after_merge_of(self, saved: "IncompleteRecord") -> "IncompleteRecord":
-        """A backup that has this record, too, brings back the results of the ranges that were deleted since.
+        """Return the record after the merge of a backup that has this record too, as `saved`.
 
-        It brings only a part of their points, so these ranges are incomplete again. An earlier refill of them no
-        longer counts, because the DELETE has removed its points.
+        The backup brings back the results of the ranges that were deleted since, but only a part of their points. So
+        these ranges are incomplete again. An earlier refill of them no longer counts, because the DELETE has removed
+        its points.
         """
         undone = [one for one in self.mended if one.is_deleted and one not in saved.mended]
         mended = [one for one in self.mended if one in saved.mended or not any(map(one.overlaps, undone))]
@@ -98,17 +103,22 @@ class IncompleteRecord:
 
 @dataclass(frozen=True)
 class RangesChanged:
-    """A step of a merge or a restore: it adds records, or has refilled times at which files were lost."""
+    """A change of a database's incomplete ranges by a merge or a restore: added records, or refilled
+    lost time ranges.
+    """
 
     database: Annotated[str, 1]
     added: Annotated[tuple[IncompleteRecord, ...], 2] = ()
     refilled: Annotated[tuple[SeriesTimes, ...], 3] = ()
     also_lost: Annotated[tuple[bytes, ...], 4] = ()
-    """The ids of the records that the backup has, too. It cannot refill those."""
+    """The ids of the records that the backup has too. The backup cannot refill their ranges."""
 
 
 def with_record(records: Sequence[IncompleteRecord], new: IncompleteRecord) -> tuple[IncompleteRecord, ...]:
-    """Add a record that is not known yet. The result may cover too much, but never too little."""
+    """Return the records with a new one added. If there are too many records of merges, the oldest two are joined.
+
+    So the result may cover too much time, but never too little.
+    """
     found = [*records, new]
     merges = [record for record in found if record.database == new.database and not record.is_lost_file]
     if len(merges) > MERGES_MAX:

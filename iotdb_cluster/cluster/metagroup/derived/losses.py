@@ -9,7 +9,7 @@ from iotdb_cluster.protocol.payloads.reader import PayloadReader, i64, text
 from iotdb_cluster.types.spans import joined_if_near
 
 LOSSES_MAX = 32
-"""A query or pipe with more losses keeps one for each cause, which covers the times of all of them."""
+"""The most loss records of one query or pipe. Beyond that, all records with the same cause are joined into one."""
 
 _SEVERAL = "several databases or series"
 
@@ -18,37 +18,47 @@ class LossCause(IntEnum):
     """Why results are missing or outdated. The numbers are stored."""
 
     EXPIRED_UNREAD = 1
-    """The wait of an expiry ended before the query had computed the windows."""
+    """Expiry stopped waiting, and deleted points before the query had computed their windows."""
     PARTLY_EXPIRED = 2
     """Points were written, deleted or first seen in windows that had lost other points by expiry."""
     LEFT_OUT = 3
     """The results of some series could not be computed or stored."""
     EXPIRED_UNSENT = 4
-    """Of a pipe, like the next ones. Points expired before they were sent, because a disk was low."""
+    """Points expired before a pipe had sent them, because a disk was low. The next causes concern pipes, too."""
     EXPIRED_LEFT_OUT = 5
     """Points expired while the centre could not take some series."""
     DELETE_NOT_CARRIED = 6
-    """The centre may have points at the times of a DELETE that the edge never had."""
+    """A DELETE was not applied at the centre, which may have points in its time range that the edge never had."""
     VALUES_KEPT = 7
-    """The centre has other values than the edge of a new or adopted pipe, and they may be newer."""
+    """The centre has kept values that differ from those of a new or adopted pipe's edge, because they may be newer."""
     LABELS_KEPT = 20
-    """As `VALUES_KEPT`, for tags, attributes and aliases. Like the next ones, it needs `Feature.PIPE_NOTES`."""
+    """The centre has kept its own tags, attributes or aliases. Like the next causes, this needs `Feature.PIPE_NOTES`.
+    """
     TOO_OLD_FOR_CENTRE = 21
     """The centre's time to live has refused newly written points."""
     CENTRE_RESTORED = 22
-    """The centre has gone back in time, and the edge cannot send expired points again."""
+    """The centre was restored to an earlier state or replaced, and the edge cannot send expired points again."""
     DELETE_AFTER_EXPIRY = 23
-    """The edge's expiry had once reached the times of a DELETE. So a missing point may have expired instead."""
+    """A DELETE was not applied at the centre, because the edge's expiry had once reached its time range.
+
+    So a point that the edge lacks may have expired instead.
+    """
     DELETE_SWITCHED_OFF = 24
-    """A DELETE was pending when a sender started that carries none."""
+    """A DELETE was still pending when a sender started that does not replicate deletes."""
     DELETE_LEFT_OUT = 25
     """A DELETE has matched a series that the centre cannot take."""
     SOURCE_DROPPED = 26
     """DROP DATABASE has ended the pipe."""
     DELETE_UNCLEAR = 27
-    """Too many DELETEs were pending to tell what each named. Like the next one, it needs `Feature.EXACT_DELETES`."""
+    """A DELETE may not be applied at the centre, because too many were pending to tell what each one named.
+
+    Like the next cause, this needs `Feature.EXACT_DELETES`.
+    """
     DELETE_OF_ONLY_COPY = 28
-    """The edge had lost points before the DELETE, for example with a series that was deleted and created again."""
+    """A DELETE was not applied at the centre, which may have the only copy of the points.
+
+    The edge had lost points before the DELETE, for example with a series that was deleted and created again.
+    """
     GAP_TOO_LONG = 40
     """`increase` has left out the rise across a gap. Like the next ones, it needs `Feature.METER_QUERIES`."""
     READING_EXPIRED = 41
@@ -56,7 +66,7 @@ class LossCause(IntEnum):
     RESTART_ASSUMED = 42
     LEAP_NOT_COUNTED = 43
     FIRST_READING = 44
-    """No reading comes before this one, but one may have expired without leaving a result."""
+    """A counter reading was taken for the first one, but an earlier one may have expired without leaving a result."""
     NO_RESTART_ASSUMED = 45
     """A negative total has moved far towards zero, which has counted as a rise. It needs `Feature.NEGATIVE_TOTALS`."""
     OLD_ZONE_RULES = 50
@@ -66,11 +76,17 @@ class LossCause(IntEnum):
     DEVICES_MIXED = 70
     """A path of the query stands for several devices, which it tests or combines. It needs `Feature.MIXED_DEVICES`."""
     MIX_CONFIRMED = 71
-    """Somebody has cleared that loss, so the query means what it says. While this notice exists, no run lists it."""
+    """A user has cleared a `DEVICES_MIXED` loss, and so confirmed the query.
+
+    While this notice exists, no run lists that loss again.
+    """
 
     @property
     def is_notice(self) -> bool:
-        """True for what healthy queries and counters do, too. It is listed, but raises no alarm."""
+        """True for the causes that also occur with healthy queries and counters.
+
+        They are listed, but raise no alarm.
+        """
         return self in (
             LossCause.RESTART_ASSUMED,
             LossCause.LEAP_NOT_COUNTED,
@@ -98,7 +114,7 @@ class Loss(NamedTuple):
     """The name of the query or the pipe."""
     cause: LossCause
     detail: str
-    """The database or the series that it concerns."""
+    """The database or the series that the loss concerns."""
     first: int
     last: int
 
@@ -115,7 +131,7 @@ def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
 
 
 def confirmations_in(cleared: Iterable[Loss]) -> list[Loss]:
-    """What CLEAR LOSSES leaves of the losses of an existing query."""
+    """Return the `MIX_CONFIRMED` notices that remain when CLEAR LOSSES clears these losses of an existing query."""
     mixes = [loss for loss in cleared if loss.cause in (LossCause.DEVICES_MIXED, LossCause.MIX_CONFIRMED)]
     return [loss._replace(cause=LossCause.MIX_CONFIRMED) for loss in mixes]
 

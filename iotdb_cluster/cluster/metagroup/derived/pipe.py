@@ -1,4 +1,9 @@
-"""What the meta group knows about one pipe, at the edge and at the centre (docs/internals/pipes.md)."""
+"""What the meta group knows about one pipe, at the edge and at the centre (docs/internals/pipes.md).
+
+A pipe replicates a database from one cluster, the *edge*, to another, the *centre*. A separate process, the *sender*,
+compares both sides and sends the difference. The sender stores nothing, so all progress is kept here: `Pipe` at the
+edge, and `IncomingPipe` at the centre.
+"""
 
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
@@ -18,26 +23,29 @@ from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, joined
 
 LEASE_MS = 45_000
-"""A second sender may take over when the first one has made no step for so long."""
+"""The duration of a sender's lease. Another sender may take over when the first has made no step for this long."""
 
 _LAG_RANGE_MS = (0, 1 << 53)
 _LOSS_COUNT_RANGE = (0, (1 << 31) - 1)
 
 
 def _read_number(reader: PayloadReader, name: str, bounds: tuple[int, int]) -> int:
-    """For the numbers of a sender that SHOW PIPES and the reports compute with."""
+    """Read an integer that a sender has supplied, and raise `MalformedInput` if it is outside `bounds`.
+
+    SHOW PIPES and the reports compute with these numbers.
+    """
     if not bounds[0] <= (number := reader.i64()) <= bounds[1]:
         raise MalformedInput(f"{reader.what}: {name} is {number}, but must be from {bounds[0]} to {bounds[1]}")
     return number
 
 
 class PipeOptions(NamedTuple):
-    """What the sender's command line says. Each start may change all but the name and the database."""
+    """The options of a pipe from its sender's command line. Each start may change all but the name and the database."""
 
     name: str
     database: str
     centre: str
-    """Its addresses, for people."""
+    """The addresses of the centre, for display only."""
     target: str
     interval_ms: int
     carries_deletes: bool
@@ -59,7 +67,7 @@ class PipeOptions(NamedTuple):
 
 
 class Sweep(NamedTuple):
-    """How far the daily comparison has come in the older times, and when it last ended."""
+    """The progress of a pipe's daily comparison through the older history, and when that comparison last ended."""
 
     next_time: int = LEAST_TIME
     ended_at_ms: int = 0
@@ -73,17 +81,23 @@ class Sweep(NamedTuple):
 
 
 class Link(NamedTuple):
-    """What the edge knows about the target."""
+    """What the edge of a pipe knows about the target database at the centre."""
 
     target_id: bytes = b""
     checkpoint: int = 0
-    """The target has stored this checkpoint, or the next one. Otherwise one side has gone back in time."""
+    """The last checkpoint that the target has confirmed.
+
+    Unless the target has this one or the next, one side has gone back to an earlier state.
+    """
     unconfirmed: tuple[MarkedSpan, ...] = ()
-    """The times that were finished since that checkpoint."""
+    """The time ranges that the sender has finished since that checkpoint."""
     protected_ranges: tuple[MarkedSpan, ...] = (ALL_TIMES,)
-    """At these times the centre may have points that the edge never had. So no delete is carried there."""
+    """The time ranges in which the centre may have points that the edge never had. No DELETE is replicated there."""
     is_adopted: bool = False
-    """True if its values at those times may be newer than the edge's. `Pipe.protection` is more exact."""
+    """True if the centre's values in the protected ranges may be newer than the edge's.
+
+    `Pipe.protection` is more exact.
+    """
 
     def encode(self) -> bytes:
         spans = encode_spans(self.unconfirmed) + encode_spans(self.protected_ranges)
@@ -95,7 +109,10 @@ class Link(NamedTuple):
 
 
 class Pipe(NamedTuple):
-    """A pipe at its edge. Times that end in `_ms` are the agreed time of the edge's nodes."""
+    """The state of a pipe in the cluster that it reads (the edge).
+
+    Fields in `_ms` use the agreed time of that cluster.
+    """
 
     options: PipeOptions
     user: str
@@ -104,21 +121,27 @@ class Pipe(NamedTuple):
     """A random number of the sender that has the lease. Empty if the last one has released it."""
     stepped_at_ms: int = 0
     changes: Backlog = Backlog()
-    """The times at which points were written or deleted. Its round counts all steps of the pipe."""
+    """The time ranges in which points were written or deleted. The round of this backlog counts all steps of the pipe.
+    """
     checks: Backlog = Backlog(taken=(ALL_TIMES,))
-    """The times at which the sides may differ for another reason. At first, that is the history."""
+    """The time ranges in which the sides may differ for another reason. At first, that is the whole history."""
     link: Link = Link()
     taken_at_ms: int = 0
     delivered_ms: int = 0
-    """All that was acknowledged before this time is at the centre, or is listed here. 0 until the history is sent."""
+    """The time before which all acknowledged writes are at the centre, or are listed here as left out or lost.
+
+    It is 0 until the history has been sent.
+    """
     left_out: str = ""
-    """For people: names some of the series that the centre cannot take."""
+    """A text for display that names some of the series which the centre cannot take."""
     sweep: Sweep = Sweep()
     losses: tuple[Loss, ...] = ()
     notes: PipeNotes = PipeNotes()
-    """`encode` leaves them out, because its bytes are those of format 6."""
+    """What the sender has found out about the centre. `encode` leaves it out, because it writes the layout of format 6.
+    """
     deletes: tuple[MarkedSpan, ...] | None = None
-    """What the pending DELETEs have named, and the dropped series. None until the first of these in format 9."""
+    """The series and time ranges of pending DELETEs, and the dropped series. None until the first of these in format 9.
+    """
 
     @property
     def name(self) -> str:
@@ -130,7 +153,11 @@ class Pipe(NamedTuple):
 
     @property
     def protection(self) -> Protection:
-        """Until a sender has stored what differs, that may be any label, and any value in the protected ranges."""
+        """The values and labels at the centre that the pipe must not overwrite.
+
+        Until a sender has stored what differs, an adopted pipe protects every label, and every value in the protected
+        ranges.
+        """
         if self.notes.protection is not None:
             return self.notes.protection
         if not self.link.is_adopted:
@@ -139,17 +166,22 @@ class Pipe(NamedTuple):
 
     @property
     def held_devices(self) -> frozenset[str]:
-        """The whole paths of the devices that have a series which is left out."""
+        """The full paths of the devices with a series that the centre cannot take. Expiry keeps their points."""
         return frozenset(self.options.database + series.device for series in self.notes.left_out or ())
 
     def held_rules(self, rules: Collection[str]) -> frozenset[str]:
-        """Those rules of an expiry that must not advance, because the edge has the only copy of a left-out series."""
+        """Return the expiry rules that must not advance, because the edge has the only copy of a series that is left
+        out.
+        """
         if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
             return frozenset(rules)
         return self.held_devices.intersection(rules)
 
     def with_deletes(self, spans: Sequence[MarkedSpan]) -> "Pipe":
-        """The DELETEs that were pending before format 9 may have been joined, so they do not count as exact."""
+        """Return the pipe with these spans added to its pending deletes.
+
+        The DELETEs that were pending before format 9 may have been joined, so they do not count as exact.
+        """
         if not spans:
             return self
         earlier = [span for span in (*self.pending, *self.link.unconfirmed) if span.deleted]
@@ -169,11 +201,14 @@ class Pipe(NamedTuple):
         return self._replace(deletes=tuple(each.span for each in record.spans))
 
     def first_pending_after(self, time: int) -> int:
-        """The earliest time after this one that the pipe has yet to look at."""
+        """The earliest time after `time` that the pipe has yet to compare."""
         return min((max(span.first, time + 1) for span in self.pending if span.last > time), default=GREATEST_TIME)
 
     def has_sender(self, now_ms: int) -> bool:
-        """A lease also ends if the clocks were set back by more than its length."""
+        """Return True if a sender holds the lease.
+
+        A lease also ends if the clocks were set back by more than its length.
+        """
         return bool(self.lease_id) and abs(now_ms - self.stepped_at_ms) < LEASE_MS
 
     def lag_ms(self, now_ms: int) -> int:
@@ -209,17 +244,20 @@ class Pipe(NamedTuple):
 
 
 class IncomingPipe(NamedTuple):
-    """A pipe at its centre, by its last checkpoint."""
+    """The state of a pipe in the cluster that it writes to (the centre), as of its last checkpoint."""
 
     name: str
     target: Database
     source: Database
     source_created_ms: int
-    """When the edge has created the pipe. It tells a pipe from a dropped one of the same name."""
+    """When the edge created the pipe. This distinguishes the pipe from a dropped one of the same name."""
     origins: tuple[bytes, ...]
     """The ids of the databases whose points reach the source through other pipes."""
     fencing_token: bytes
-    """The centre refuses writes with any other token. A sender draws a new random one after each error."""
+    """The token that the sender's writes must carry, or the centre refuses them.
+
+    A sender draws a new one after each error.
+    """
     checkpoint: int
     interval_ms: int
     reported_lag_ms: int
@@ -231,7 +269,10 @@ class IncomingPipe(NamedTuple):
     at_ms: int = 0
 
     def lag_ms(self, now_ms: int) -> int:
-        """It does not depend on the clocks of the edge, which may be wrong."""
+        """Return the lag that the sender last reported, plus the time since then.
+
+        The edge's clocks may be wrong, and are not used.
+        """
         return self.reported_lag_ms + max(0, now_ms - self.at_ms)
 
     def encode(self) -> bytes:
@@ -265,7 +306,7 @@ class IncomingPipe(NamedTuple):
 
 
 class PipeView(NamedTuple):
-    """What a node tells a sender about one side."""
+    """What a node tells a pipe's sender about one database, and about the pipes that read or write it."""
 
     database: Database
     now_ms: int
@@ -279,7 +320,7 @@ class PipeView(NamedTuple):
     """True if the pipe that wrote to this database was dropped. Only a side with notes knows that."""
 
     def encode(self) -> bytes:
-        """The part that senders of every release read."""
+        """Encode the part of the view that senders of every release can read."""
         outgoing = each([_in_format_6(self.outgoing)] if self.outgoing else [], Pipe.encode)
         incoming = each([self.incoming] if self.incoming else [], IncomingPipe.encode)
         return encode_database(self.database) + i64(self.now_ms) + outgoing + incoming
@@ -293,7 +334,10 @@ class PipeView(NamedTuple):
         return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))
 
     def encode_notes(self) -> bytes | None:
-        """The part that format 7 adds. A sender of release 0.5.0 ignores it."""
+        """Encode the part of the view that format 7 adds, or return None without notes.
+
+        A sender of release 0.5.0 ignores it.
+        """
         if not self.stores_notes:
             return None
         pipe = self.outgoing
@@ -307,7 +351,7 @@ class PipeView(NamedTuple):
         return self._replace(outgoing=pipe, stores_notes=True, is_former_target=reader.boolean())
 
     def encode_deletes(self) -> bytes | None:
-        """The part that format 9 adds. Senders of earlier releases ignore it."""
+        """Encode the pending deletes, which format 9 adds, or return None. Senders of earlier releases ignore them."""
         record = None if self.outgoing is None else self.outgoing.deletes_record()
         return None if record is None else encode_record(record)
 
@@ -317,12 +361,18 @@ class PipeView(NamedTuple):
 
 
 def _losses_in_format_7(pipe: Pipe) -> list[Loss]:
-    """Senders of 0.6.0 and 0.7.0 fail on a cause that they do not know."""
+    """Return a pipe's losses, with the causes of format 9 replaced by an older one.
+
+    Senders of 0.6.0 and 0.7.0 fail on a cause that they do not know.
+    """
     known = LossCause.DELETE_NOT_CARRIED
     return [loss._replace(cause=known) if loss.cause.is_of_exact_deletes else loss for loss in pipe.losses]
 
 
 def _in_format_6(pipe: Pipe) -> Pipe:
-    """A sender of release 0.5.0 only counts the losses, but it fails on a cause that it does not know."""
+    """Return the pipe with all loss causes that are newer than format 6 replaced by an older one.
+
+    A sender of release 0.5.0 only counts the losses, but it fails on a cause that it does not know.
+    """
     losses = [loss if loss.cause.is_of_format_6 else loss._replace(cause=LossCause.LEFT_OUT) for loss in pipe.losses]
     return pipe._replace(losses=tuple(losses))

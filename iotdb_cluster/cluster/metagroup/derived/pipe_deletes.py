@@ -13,17 +13,23 @@ from iotdb_cluster.types.spans import MarkedSpan, SpanKind, subtracted, within, 
 
 
 class DeleteVerdict(NamedTuple):
-    """What becomes of some times at which only the centre has points of a series. At all others, they just stay."""
+    """What a pipe does with the time ranges in which only the centre has points of a series.
+
+    The points in `removed` are deleted. Outside the three lists, the centre's points simply stay.
+    """
 
     removed: list[MarkedSpan]
     unclear: list[MarkedSpan]
-    """A DELETE may have named them, but too many were pending to tell."""
+    """The ranges that a DELETE may have named, but too many DELETEs were pending to tell."""
     only_copy: list[MarkedSpan]
-    """A DELETE has named them, but the edge may have lost its own points of these times before."""
+    """The ranges that a DELETE has named, but in which the edge may have lost its own points before."""
 
 
 def judge_surplus(deletes: Sequence[MarkedSpan], series: str, times: MarkedSpan) -> DeleteVerdict:
-    """`deletes` are those of a pipe, and `series` is a whole path at its edge."""
+    """Decide in which parts of `times` a pipe may delete points of a series that only the centre has.
+
+    `deletes` are the pipe's pending deletes, and `series` is a full path at the edge.
+    """
     own: dict[SpanKind, list[MarkedSpan]] = {kind: [] for kind in SpanKind}
     for span in within(deletes, times):
         if span.pattern.matches(series):
@@ -34,14 +40,16 @@ def judge_surplus(deletes: Sequence[MarkedSpan], series: str, times: MarkedSpan)
 
 
 def still_needed(deletes: Iterable[MarkedSpan], unfinished: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
-    """A DELETE is forgotten once the sender cannot look at its times again. A dropped series is remembered."""
+    """Return the deletes that a pipe must remember: dropped series, and DELETEs whose times the sender may compare
+    again.
+    """
     looked_at = [span for span in unfinished if span.deleted]
     return tuple(span for span in deletes if span.kind is SpanKind.DROPPED_SERIES or within(looked_at, span))
 
 
 @dataclass(frozen=True)
 class PipeDeletes:
-    """An element of the section `named deletes` of a snapshot, and the field `deletes` of a `PipeAnswer`."""
+    """The pending deletes of one pipe, as stored in a snapshot (section `named deletes`) and sent in a `PipeAnswer`."""
 
     name: Annotated[str, 1]
     spans: Annotated[tuple[SpanRecord, ...], 2] = ()

@@ -1,4 +1,4 @@
-"""The words for the losses of a pipe, which the nodes and the sender share."""
+"""The texts that describe the losses of a pipe. The nodes and the sender share them."""
 
 from datetime import UTC
 

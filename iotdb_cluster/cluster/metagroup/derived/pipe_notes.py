@@ -15,7 +15,7 @@ from iotdb_cluster.types.spans import MarkedSpan
 T = TypeVar("T")
 
 LEFT_OUT_MAX = 256
-"""A list of so many series may be cut off. Then any series of the pipe may be left out."""
+"""The most left-out series that a pipe lists. A full list may be cut off, so any series may then be left out."""
 
 _TYPES: dict[int, DataType | LogicalType] = {int(kind): kind for kinds in (DataType, LogicalType) for kind in kinds}
 
@@ -24,9 +24,9 @@ class Protection(NamedTuple):
     """What the pipe must not overwrite, because the centre had it when the pipe was created or adopted."""
 
     uncompared: tuple[MarkedSpan, ...] = ()
-    """The sides were not compared at these times since then. So all values are protected there."""
+    """The time ranges that were not compared since the pipe was created or adopted. All values are protected there."""
     values: SeriesRanges = SeriesRanges()
-    """Where the comparison has found other values at the centre."""
+    """The series and time ranges in which the comparison has found different values at the centre."""
     labels: SeriesRanges = SeriesRanges()
     """The series that may have a tag, attribute or alias of their own at the centre. Each range has all times."""
     listed_labels: bytes = b""
@@ -48,7 +48,8 @@ class LeftOutSeries(NamedTuple):
     name: str
     edge_type: DataType | LogicalType
     centre_type: DataType | LogicalType | None
-    """None if the centre cannot create it, because it has other series above or below its path."""
+    """The type of the series at the centre, or None if the centre cannot create it because of series above or below it.
+    """
 
     @property
     def key(self) -> SeriesKey:
@@ -64,7 +65,7 @@ class LeftOutSeries(NamedTuple):
 
 
 class CentreExpiry(NamedTuple):
-    """The expired times of the centre's last `DigestResponse`."""
+    """How far the centre has deleted expired points and refuses writes, according to its last `DigestResponse`."""
 
     deleted: ExpiredTimes = ExpiredTimes()
     refused: ExpiredTimes = ExpiredTimes()
@@ -78,7 +79,10 @@ class CentreExpiry(NamedTuple):
 
 
 class PipeNotes(NamedTuple):
-    """In a pipe, a part is None until a sender has stored it. In a step, it is None if it stays as it is."""
+    """What a pipe's sender has found out about the centre: protected values, series left out, and expired times.
+
+    In a `Pipe`, a field is None until a sender has stored it. In a step, None means that the field stays as it is.
+    """
 
     protection: Protection | None = None
     left_out: tuple[LeftOutSeries, ...] | None = None

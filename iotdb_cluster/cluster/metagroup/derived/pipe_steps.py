@@ -19,7 +19,7 @@ NO_RECORD = -1
 
 
 class PipeOpened(NamedTuple):
-    """A sender asks for the lease of a pipe. The pipe is created if it is missing, but only with `may_create`."""
+    """A log entry in which a sender asks for the lease of a pipe. With `may_create`, it creates a missing pipe."""
 
     options: PipeOptions
     lease_id: bytes
@@ -37,7 +37,7 @@ class PipeOpened(NamedTuple):
 
 
 class StepId(NamedTuple):
-    """Names the next step of a pipe's sender. A step with another id is late, or that of a former sender."""
+    """Identifies the next step of a pipe's sender. A step with another id is late, or comes from a former sender."""
 
     name: str
     lease_id: bytes
@@ -52,25 +52,32 @@ class StepId(NamedTuple):
 
 
 class PipeAdvanced(NamedTuple):
-    """The sender has finished some taken times. The step also renews its lease, unless it `releases` it."""
+    """A log entry in which a sender reports finished time ranges.
+
+    It also renews the lease, unless `releases` is set.
+    """
 
     id: StepId
     sent: tuple[MarkedSpan, ...] = ()
-    """Of the pipe's `changes`."""
+    """The finished time ranges of the pipe's `changes`."""
     checked: tuple[MarkedSpan, ...] = ()
-    """Of its `checks`."""
+    """The finished time ranges of the pipe's `checks`."""
     without_surplus: tuple[MarkedSpan, ...] = ()
-    """At these times, the centre has no point that the edge lacks. With a pattern, that is about dropped series."""
+    """The time ranges in which the centre has no point that the edge lacks.
+
+    A span with a pattern concerns dropped series.
+    """
     losses: tuple[Loss, ...] = ()
     left_out: str = ""
     sweep: Sweep = Sweep()
     takes: bool = False
-    """The data groups have reported all changes from before `at_ms`, and the sender takes them."""
+    """True if the sender now takes on the waiting changes. The data groups have then reported all from before `at_ms`.
+    """
     releases: bool = False
     at_ms: int = 0
     notes: PipeNotes = PipeNotes()
     withdrawn: tuple[Loss, ...] = ()
-    """Losses that leave the list. The sender lists them again if they still hold."""
+    """The losses to remove from the pipe's list. The sender lists them again if they still hold."""
 
     @property
     def is_of_format_6(self) -> bool:
@@ -119,7 +126,9 @@ class Resync(IntEnum):
 
 
 class PipeLinked(NamedTuple):
-    """The target with this id has stored the checkpoint with this number."""
+    """A log entry at the edge which records that the pipe's target has stored a checkpoint, and what to
+    compare again.
+    """
 
     id: StepId
     resync: Resync
@@ -135,7 +144,10 @@ class PipeLinked(NamedTuple):
 
 
 class PipeAccepted(NamedTuple):
-    """At the centre: a checkpoint. It has no effect unless the target still has the record that the sender expects."""
+    """A log entry at the centre that stores a pipe's checkpoint.
+
+    It has no effect unless the target still has the record that the sender expects.
+    """
 
     pipe: IncomingPipe
     expected_source: bytes = b""
@@ -164,7 +176,10 @@ class PipeLossesCleared(NamedTuple):
 
 
 class SourceDamaged(NamedTuple):
-    """A database has lost files. The centres of its pipes, and stored results, may be all that is left of them."""
+    """A log entry which records that a database has lost files.
+
+    The centres of its pipes, and the stored results of continuous queries, may be all that is left of their points.
+    """
 
     database: str
     loss: FileLoss

@@ -39,14 +39,18 @@ INCOMING_MAX = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Pipes:
-    """An immutable value. The pipes of each direction are sorted by name, which is unique among them."""
+    """The meta group's state of all outgoing and incoming pipes.
+
+    It is immutable. The pipes of each direction are sorted by name, which is unique among them.
+    """
 
     outgoing: tuple[Pipe, ...] = ()
     incoming: tuple[IncomingPipe, ...] = ()
     dropped_sources: tuple[Loss, ...] = ()
     """A loss for each outgoing pipe that has ended with its database. It stays until a person has dealt with it."""
     former_targets: frozenset[str] = frozenset()
-    """The databases whose incoming pipe was dropped, as at a failover. This tells them from restored ones."""
+    """The databases whose incoming pipe was dropped, as at a failover. This distinguishes them from restored databases.
+    """
     known_losses: frozenset[tuple[str, bytes]] = frozenset()
     """The database and the id of each `FileLoss` whose times the pipes have protected."""
 
@@ -78,7 +82,10 @@ class Pipes:
     # -- PIPE entries --------------------------------------------------------------------------------------------------
 
     def after(self, step: PipeStep, *, keeps_notes: bool = False) -> "Pipes":
-        """Raises `PipeRefused`, or `ChangeRunning` if the sender should look again."""
+        """Return the state after a PIPE entry.
+
+        Raises `PipeRefused`, or `ChangeRunning` if the sender should look again.
+        """
         match step:
             case PipeOpened():
                 return self._with([self._opened(step)])._without_dropped_source(step.options.name)
@@ -169,7 +176,10 @@ class Pipes:
     # -- other entries -------------------------------------------------------------------------------------------------
 
     def after_changes(self, step: PointsChanged, *, names_deletes: bool = False) -> "Pipes":
-        """A data group reports all times when it begins to record. That is no proof that any point has changed."""
+        """Return the state with a database's changed time ranges added to the backlogs of the pipes that read it.
+
+        A data group reports all times when it begins to record. That proves no change, so it only goes into `checks`.
+        """
         unknown = [span for span in step.spans if span == ALL_TIMES]
         dropped = [span for span in step.spans if span.kind is SpanKind.DROPPED_SERIES]
         known = [span for span in step.spans if span != ALL_TIMES and span.kind is not SpanKind.DROPPED_SERIES]
@@ -184,12 +194,18 @@ class Pipes:
         return self._with(changed)
 
     def with_incomplete(self, record: IncompleteRecord) -> "Pipes":
-        """The centres may have the only copy of the points that a merged backup lacked."""
+        """Return the state in which the pipes delete nothing at the centre in the ranges of an incomplete record.
+
+        The centres may have the only copy of the points that a merged backup lacked.
+        """
         spans = [MarkedSpan.of(SpanKind.DROPPED_SERIES, one.pattern, one.first, one.last) for one in record.ranges]
         return self._with([pipe.with_deletes(spans) for pipe in self.readers_of(record.database)])
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
-        """Record what the expiry costs. Raises `PlanOutdated` if it should cost nothing, but a pipe has new work."""
+        """Return the state with the losses that an expiry causes for the pipes of its database.
+
+        Raises `PlanOutdated` if the expiry was planned to lose nothing, but a pipe has new work.
+        """
         changed = []
         for pipe in self.readers_of(step.expiry.database):
             losses = _losses_by_expiry(pipe, step, dict(allowed_before))
@@ -227,7 +243,10 @@ class Pipes:
         return cls(reader.each(lambda: Pipe.read(reader), 1), reader.each(lambda: IncomingPipe.read(reader), 1))
 
     def encode_notes(self) -> bytes:
-        """The section of format 7, which follows that of format 6. Empty if there is nothing to store."""
+        """Encode the pipes' notes, the dropped sources and the former targets as a snapshot section (format 7).
+
+        It follows the section of format 6, and is empty if there is nothing to store.
+        """
         notes = [pipe.notes for pipe in self.outgoing]
         if not (self.dropped_sources or self.former_targets) and all(of_pipe == PipeNotes() for of_pipe in notes):
             return b""
@@ -242,7 +261,10 @@ class Pipes:
         return Pipes(outgoing, self.incoming, read_losses(reader), frozenset(reader.each(reader.text, 4)))
 
     def encode_deletes(self) -> bytes:
-        """The section of format 9, which follows that of format 6. Empty if there is nothing to store."""
+        """Encode the pipes' pending deletes as a snapshot section (format 9).
+
+        It follows the section of format 6, and is empty if there is nothing to store.
+        """
         records = list(filter(None, map(Pipe.deletes_record, self.outgoing)))
         return each(records, encode_record) if records else b""
 
@@ -340,7 +362,10 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
 
 
 def _protecting(pipe: Pipe, spans: Sequence[MarkedSpan]) -> Pipe:
-    """Adopt the target again, but only at these times. The new round makes a sender begin anew with that knowledge."""
+    """Return the pipe with the centre's points protected in these time ranges, as if it had adopted the target there.
+
+    The round increases, which makes the sender start again with that knowledge.
+    """
     protection = pipe.protection._replace(uncompared=joined([*pipe.protection.uncompared, *spans]))
     return pipe._replace(
         changes=pipe.changes._replace(round=pipe.changes.round + 1),

@@ -1,4 +1,4 @@
-"""The results of a continuous query that wait for room for their series (`Feature.WAITING_RESULTS`)."""
+"""The results of a continuous query that wait because of the limit on series (`Feature.WAITING_RESULTS`)."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -7,12 +7,12 @@ from typing import Annotated
 from iotdb_cluster.types.ttl_rules import covering_rules, rule_for
 
 WAITING_RULES_MAX = 256
-"""More devices are named by the patterns above them. Each one needs a rule of its own in every expiry."""
+"""The most devices that a record lists. More are covered by patterns, because each needs a rule in every expiry."""
 
 
 @dataclass(frozen=True)
 class WaitingResults:
-    """Some targets of a query could not be created, because of the limit on series.
+    """The record of a query's results that wait, because the limit on series kept their targets from being created.
 
     The query goes on without them, so their windows are no longer in its backlog. This record takes its place for
     their sources: expiry holds their points, and the query tries again from `first` on
@@ -22,9 +22,9 @@ class WaitingResults:
     devices: Annotated[tuple[str, ...], 1]
     """The devices of the sources, as rules of a time to live. They may include too many, but never too few."""
     first: Annotated[int, 2]
-    """No result before this time waits."""
+    """The earliest time at which a result may be waiting."""
     reason: Annotated[str, 3] = ""
-    """For people: some of the sources, and the refusal."""
+    """A text for display, with some of the sources and the error."""
 
     @classmethod
     def of(cls, devices: Iterable[str], first: int, reason: str) -> "WaitingResults":
@@ -42,7 +42,7 @@ def joined_waiting(known: WaitingResults | None, new: WaitingResults | None) -> 
 
 @dataclass(frozen=True)
 class WaitingQuery:
-    """An element of the section `waiting results` of a snapshot."""
+    """The waiting results of one continuous query, as stored in the snapshot section `waiting results`."""
 
     name: Annotated[str, 1]
     waiting: Annotated[WaitingResults, 2]

@@ -40,7 +40,10 @@ _CAUSES = {
     Assumption.NO_RESTART: LossCause.NO_RESTART_ASSUMED,
     Assumption.LONG_GAP: LossCause.GAP_TOO_LONG,
 }
-"""A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses."""
+"""The loss cause for each assumption that `increase` can make about a counter.
+
+A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses.
+"""
 
 _CallsBySource = Mapping[str, Sequence[WeightedCall]]
 
@@ -53,7 +56,7 @@ class _Counter(NamedTuple):
 
 
 class RunCounters:
-    """Finds the rises that one run of a continuous query cannot compute, and keeps their stored results.
+    """Finds the counter increases that one run of a continuous query cannot compute, and protects their stored results.
 
     `known` has the sources and the targets of the run, by path.
     """
@@ -79,7 +82,11 @@ class RunCounters:
         """The first and the last time of the rises that may depend on an expired reading, by source."""
 
     async def extend_cuts(self, bound: BoundQuery, targets: Sequence[Target]) -> list[Target]:
-        """Move the cut of each target whose base may have expired. Call this after the results were computed."""
+        """Return the targets, with a later cut for each one whose base (the last reading before the run) may have
+        expired.
+
+        Stored results up to the cut are frozen. Call this after the results were computed.
+        """
         calls = _increase_calls(bound)
         if not calls:
             return list(targets)
@@ -93,9 +100,10 @@ class RunCounters:
         ]
 
     async def distant_readings(self, targets: Sequence[Target]) -> list[MarkedSpan]:
-        """Find the next windows with a result after late readings, if the backlog may not reach them.
+        """Return the time range of the next results after late counter readings, if the backlog may not reach that far.
 
-        Their results do not change. But a run has to see them, in order to report the rise that they now leave out.
+        These results do not change. But a run has to see their windows, in order to report the rise that they now leave
+        out.
         """
         rise_gap = self._query.reach.rise_gap
         if not rise_gap or self._start + rise_gap >= self._query.never_computed_from:
@@ -108,7 +116,10 @@ class RunCounters:
         return [MarkedSpan(min(distant), max(distant))]
 
     def losses(self, cluster_format: int) -> Iterator[Loss]:
-        """List what the run has assumed or could not know, after its last part, as far as the format can store it."""
+        """Yield a loss record for each assumption that the run has made, and for the rises that it could not compute.
+
+        Call this after the last part of the run. Causes that `cluster_format` cannot store are left out.
+        """
         assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
         for cause, by_source in (assumed | self._unknown_rises).items():
             feature = Feature.NEGATIVE_TOTALS if cause is LossCause.NO_RESTART_ASSUMED else Feature.METER_QUERIES
@@ -117,7 +128,7 @@ class RunCounters:
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))
 
     def _without_base(self, targets: Sequence[Target], calls: _CallsBySource, expired: int) -> list[_Counter]:
-        """Choose the counters that have no reading between the expiry and the run, like the meter on Thursday."""
+        """Return the counters that have no reading between the expiry time and the start of the run."""
         counters = []
         for target in targets:
             for source in target.copy.reads:
@@ -127,7 +138,12 @@ class RunCounters:
         return counters
 
     async def _cuts(self, counters: Sequence[_Counter], expired: int) -> dict[str, int]:
-        """Compute the cuts by target. Without a base, the rise of the first reading may depend on an expired one."""
+        """Return the cut (the time up to which results are frozen) for the target of each counter without a base
+        reading.
+
+        The rise at the first reading of such a counter may depend on an expired reading. Rises that are unknown for
+        this reason are noted as losses.
+        """
         calls = [counter.call for counter in counters]
         readings = await self._reader.first_readings(calls, max(self._start, expired + 1), self._end)
         first_readings = list(zip(counters, readings, strict=True))
@@ -147,9 +163,10 @@ class RunCounters:
         return cuts
 
     def _why_rise_is_unknown(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
-        """Return None if a first reading has no rise, or if a stored result has that rise already.
+        """Return the loss cause if the rise at a counter's first remaining reading is unknown, and otherwise None.
 
-        Thursday's stored result has it, unless the gap since Monday was too long for the query.
+        Nothing is lost if the counter is new, or if a stored result already includes the rise. In the module's example,
+        Thursday's stored result includes it, unless the gap since Monday was too long for the query.
         """
         is_new = not self._has_result(target, reading)
         if old_result is None:
@@ -160,7 +177,10 @@ class RunCounters:
         return LossCause.READING_EXPIRED if is_new or is_too_far else None
 
     def _cut(self, target: Target, reading: int | None, *, has_old_result: bool) -> int:
-        """The cut reaches the first reading, but no further than an expired reading could have counted."""
+        """Return the time up to which a counter's results are frozen, given its first remaining reading.
+
+        The cut reaches that reading, but no further than an expired reading could have affected a result.
+        """
         reach = self._query.reach
         expired = target.expiry.of_sources
         if reading is None:
@@ -172,9 +192,10 @@ class RunCounters:
         return min(reading, expired + gap)
 
     async def _find_filled_gaps(self, targets: Sequence[Target], expired: int) -> None:
-        """Note readings that were written among expired ones. They would change the rises on both of their sides.
+        """Note a loss for counter readings that were written late, into a time range that has already expired.
 
-        In the example, a reading for Tuesday that arrives after Tuesday has expired would take a part of the 30.
+        Such a reading would change the rises before and after it. In the module's example, a reading for Tuesday that
+        arrives after Tuesday has expired would take a part of the 30.
         """
         revived = [target for target in targets if self._rules.decide(target).has_revived]
         series = self._series_of(revived)

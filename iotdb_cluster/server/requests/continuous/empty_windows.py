@@ -19,11 +19,14 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.types.formats import Feature, supports
 
 RESTART_MS = 15 * 60_000
-"""If the clock is at most so far ahead of the trusted time, as after a reboot, nothing is deferred."""
+"""The tolerated lead of the clock over the trusted time. Up to this lead, as after a reboot, no window is deferred."""
 
 
 class EmptyWindows:
-    """For one run. The windows before the number `trusted` have certainly ended."""
+    """Defers the results of empty windows in one run, if a wrong clock may have made these windows due too early.
+
+    The windows with a number below `trusted` have certainly ended.
+    """
 
     def __init__(self, schedule: Schedule, reader: WindowReader, trusted: int) -> None:
         self._schedule = schedule
@@ -59,7 +62,10 @@ class EmptyWindows:
         return cls(schedule, reader, schedule.due(trusted_time))
 
     def note_skipped(self, windows: range) -> None:
-        """The run has not looked at these windows, because they have neither points nor results."""
+        """Record that the run has skipped these windows, because they have neither points nor results.
+
+        Those that may not have ended yet are deferred.
+        """
         if untrusted := range(max(windows.start, self.trusted), windows.stop):
             self._defer(self._schedule.start_of(untrusted.start))
 
@@ -70,7 +76,10 @@ class EmptyWindows:
         sources: Sequence[KnownSeries],
         windows: range,
     ) -> Mapping[str, Decision]:
-        """Leave out the new results of empty windows that may not have ended. A stored result is still corrected."""
+        """Return the decisions without the new results of empty windows that may not have ended yet.
+
+        A result that is already stored is still corrected.
+        """
         if windows.stop <= self.trusted:
             return decisions
         with_points = await self._reader.times_with_points(sources, windows, max_gap=0)

@@ -17,7 +17,7 @@ from iotdb_cluster.types.ttl_rules import expired_for
 
 
 class RunExpiry:
-    """For one run, whose first window begins at `start`."""
+    """Finds out how far the sources and targets of one run have expired. The run's first window begins at `start`."""
 
     def __init__(self, node: NodeParts, query: ContinuousQuery, start: int) -> None:
         self._node = node
@@ -26,14 +26,17 @@ class RunExpiry:
         self._can_wait = supports(state.format, Feature.WAITING_EXPIRY)
         self._readers = [other for other in state.continuous_queries.queries if query.feeds(other)]
         self._opened: set[str] = set()
-        """The databases that were asked to take expired results."""
+        """The target databases whose expiry this run has already moved back, so that they accept expired results."""
 
     def is_read(self, copy: Copy) -> bool:
         """True if another query reads the target."""
         return any(overlap(reader.reads, [copy.path]) for reader in self._readers)
 
     async def of(self, copies: Iterable[Copy]) -> dict[str, Expiry]:
-        """The expiry of each target. Ask after reading and after a catch-up, since expiry goes on."""
+        """Return how far each target and its sources have expired, by the path of the target.
+
+        Call this after reading the points and after catching up with the meta log, because expiry goes on meanwhile.
+        """
         node, copies = self._node, list(copies)
         state = node.cluster.ready_state()
         by_ttl = expiry_of(state, await guarded_time_ns(node.context, node.cluster) if state.ttls else 0)
@@ -51,7 +54,7 @@ class RunExpiry:
 
         @cache
         def deleted(device: str) -> tuple[int, bool]:
-            """The last time that expiry may have deleted, and whether it has certainly done so."""
+            """Return the last time that expiry may have deleted in a device, and whether it certainly has."""
             database = state.database_of(device)
             if database is not None and follows_ttl(database):
                 return max(expired_for(device, recorded), ttl_of(device)), False
@@ -73,7 +76,10 @@ class RunExpiry:
         return found
 
     async def _open(self, databases: Iterable[str]) -> None:
-        """Move the deletion of these databases back to the first pending window, so that they take its results."""
+        """Run a round of expiry in these target databases, so that they accept the results of pending windows.
+
+        The round moves their deletion limit back to the first pending window. Each database gets one round per run.
+        """
         node = self._node
         for database in sorted(set(databases) - self._opened):
             expiries = GuardedExpiries(node.context, node.cluster, node.group_client)

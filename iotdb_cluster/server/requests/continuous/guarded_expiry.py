@@ -36,24 +36,27 @@ from iotdb_cluster.types.ttl_rules import expired_for
 log = structlog.get_logger()
 
 REPORT_WAIT_MS = 4_000
-"""A statement waits so long for the reports of the data groups, which come once a second."""
+"""How long a statement waits for the data groups to report their changes, which they do once per second."""
 _ASK_AGAIN_MS = 100
 _ATTEMPTS = 5
-"""An entry is planned again so often if the state has changed meanwhile."""
+"""The number of attempts to plan and log an expiry entry, if the meta group's state keeps changing meanwhile."""
 
 
 @dataclass(slots=True)
 class _Refusal:
-    """The times to live and the time by which a round has told the data groups to refuse writes."""
+    """The TTLs and the current time that a round of expiry has used to tell the data groups which writes to refuse."""
 
     database: str
     ttls: Ttls | None = None
-    """None until the groups were told."""
+    """The TTLs that the data groups were told, or None until they were told."""
     time_ns: int = 0
 
 
 class GuardedExpiries:
-    """Thread-safe. All methods need `Feature.WAITING_EXPIRY`."""
+    """Runs the expiry of guarded databases, whose expired points are kept until queries and pipes have read them.
+
+    Any thread may call it. All methods need `Feature.WAITING_EXPIRY`.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
         self._context = context
@@ -76,9 +79,10 @@ class GuardedExpiries:
                 return
 
     async def expire(self, database: str, deadline: Deadline, patience: Deadline | None = None) -> None:
-        """Run one round. This node knows its entry afterwards.
+        """Run one round of expiry for a database. Afterwards, this node has applied the round's entry of the meta log.
 
-        Until `patience`, it waits for reports and for queries. So work of a second or two causes no waiting expiry.
+        Until `patience`, the round waits for the data groups' reports and for continuous queries. So work that takes
+        only a second or two does not postpone the deletion.
         """
         await self.guard(database, deadline)
         refusal = _Refusal(database)
@@ -102,7 +106,7 @@ class GuardedExpiries:
         return True
 
     def patience(self, deadline: Deadline) -> Deadline:
-        """How long a statement with this deadline waits for reports."""
+        """Return the time until which a statement with this deadline waits for the data groups' reports of changes."""
         clock = self._context.clock
         return Deadline.after(clock, min(REPORT_WAIT_MS, deadline.left_ms(clock.now_ms()) // 2))
 
@@ -110,7 +114,11 @@ class GuardedExpiries:
         await pause(Deadline.after(self._context.clock, _ASK_AGAIN_MS))
 
     async def _plan(self, refusal: _Refusal, deadline: Deadline, patience: Deadline) -> ExpiryAllowed | None:
-        """The first two steps of a round, and the entry for the third. None if the database is not guarded."""
+        """Make the data groups refuse expired writes, wait for their reports, and return the entry that allows
+        deletion.
+
+        These are the first two steps of a round. The result is None if the database is not guarded.
+        """
         database = refusal.database
         while True:
             state = await self._fresh_state(deadline)
@@ -137,7 +145,7 @@ class GuardedExpiries:
         )
 
     async def _enter(self, step: ExpiryAllowed, deadline: Deadline, attempts_left: int) -> bool:
-        """False if the entry was outdated, and may be planned again."""
+        """Append an expiry entry to the meta log. Return False if it was outdated and may be planned again."""
         try:
             await self._group_client.one(META_GROUP, continuous_query_plan(step), deadline)
         except ChangeRunning:  # `PlanOutdated`, which has only its code if another node leads the meta group
@@ -147,7 +155,11 @@ class GuardedExpiries:
         return True
 
     async def _tell_groups(self, state: MetaState, refusal: _Refusal, deadline: Deadline) -> None:
-        """A round keeps its time unless a time to live changes, because a database without one has the time 0."""
+        """Tell the data groups which writes to refuse and which points to delete, as of the time of this round.
+
+        A round keeps its time unless a TTL changes. It then reads the clock again, because a database without a TTL has
+        the time 0.
+        """
         if state.ttls != refusal.ttls:
             refusal.ttls, refusal.time_ns = state.ttls, await self._time_ns(state, refusal.database)
         await self._send_allowed(state, refusal.database, refusal.time_ns, deadline)
@@ -167,7 +179,7 @@ class GuardedExpiries:
         return self._cluster.ready_state()
 
     async def _time_ns(self, state: MetaState, database: str) -> int:
-        """The guarded time. Without a time to live it does not matter, and is 0."""
+        """Return the guarded time, by which a database's points expire. Without a TTL it does not matter, and is 0."""
         return await guarded_time_ns(self._context, self._cluster) if has_ttl(state, database) else 0
 
     async def _has_low_disk(self, state: MetaState, database: str) -> bool:

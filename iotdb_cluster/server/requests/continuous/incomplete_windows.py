@@ -14,7 +14,10 @@ from iotdb_cluster.types.spans import MarkedSpan, within
 
 
 class IncompleteWindows:
-    """For the windows of one run. `known` has the sources of the query, by path."""
+    """Finds the windows of one run whose raw points are known to be incomplete, for example after a lost file.
+
+    `known` has the sources of the query, by path.
+    """
 
     def __init__(
         self,
@@ -32,10 +35,10 @@ class IncompleteWindows:
         start = self._schedule.start_of(windows.start)
         end = self._schedule.end_of(max(windows.start, windows.stop - 1))
         self._needed = MarkedSpan(start - query.reach.longest_gap, end + query.reach.line_gap)
-        """The times of all points that count in these windows."""
+        """The time range of all points that can affect the windows of the run."""
 
     async def of(self, copies: Sequence[Copy], records: Sequence[IncompleteRecord]) -> dict[str, Incomplete]:
-        """By the path of the target. Targets without incomplete windows may be missing."""
+        """Return the incomplete windows of each target, by its path. Targets that have none may be missing."""
         near = [record for record in (each.near(self._needed) for each in records) if record.ranges]
         if not near:
             return {}
@@ -59,9 +62,9 @@ class IncompleteWindows:
         return found
 
     async def _reached_until(self, spans: Mapping[str, Sequence[MarkedSpan]]) -> dict[tuple[str, int], int]:
-        """For each source and each end of a span: the last time at which a window may begin that it affects.
+        """Return the last window start that each incomplete span can affect, keyed by source and end of the span.
 
-        The value of a missing point would have held at most until the next one that is left.
+        The value of a missing point would have held at most until the next remaining point.
         """
         by_end: dict[int, list[str]] = {}
         for path, own in spans.items():

@@ -23,10 +23,13 @@ from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema, properties_of
 
 RULES = replace(CURRENT, rounds_means=True)
-"""Nobody can add a CAST to a running query when a large counter appears. A mean is hardly ever exact anyway."""
+"""The SQL rules for continuous queries: those of the current dialect, except that means may be rounded.
+
+Nobody can add a CAST to a running query when a large counter appears, and a mean is hardly ever exact anyway.
+"""
 
 PART_SERIES = 2_000
-"""A part has about so many selected series."""
+"""The approximate number of selected series in one part."""
 
 Source = tuple[KnownSeries, ...]
 """Selected series that cannot be computed without each other."""
@@ -34,7 +37,7 @@ Part = Sequence[Source]
 
 
 class _Division(Enum):
-    """The smallest share of the sources whose results do not depend on the others."""
+    """The smallest unit of sources whose results do not depend on other sources: a series, a device, or only all."""
 
     SERIES = auto()
     DEVICE = auto()
@@ -52,7 +55,7 @@ def kind_of_series(series: KnownSeries) -> SqlType:
 
 
 class SourceParts:
-    """The sources of a query, given the series of its patterns."""
+    """Divides the source series of a query into parts. `catalog` has the series that match each of its patterns."""
 
     def __init__(self, query: Query, catalog: Catalog) -> None:
         self._query = query
@@ -83,7 +86,10 @@ class SourceParts:
         return self._division is not _Division.NONE
 
     def parts(self) -> Iterator[Part]:
-        """All sources. Within a part of ALIGN BY DEVICE, a name has one type, because it is one column."""
+        """Yield the parts, which together contain all sources.
+
+        With ALIGN BY DEVICE, a measurement name is one column, so it has only one data type within a part.
+        """
         variants: dict[str, dict[SqlType, int]] = {}
 
         def variant_of(series: KnownSeries) -> int:
@@ -120,7 +126,10 @@ class SourceParts:
         return query, catalog
 
     def _fitting_series(self) -> Catalog:
-        """The series of the selected patterns. A wildcard means only those for which its function is defined."""
+        """Return the series of each selected pattern whose type their function accepts.
+
+        Other series are skipped silently if a wildcard matched them, and are recorded in `unfit` if they were named.
+        """
         found = {pattern: self._catalog[pattern] for pattern in _selected_patterns(self._query)}
         for item in self._query.items:
             paths = paths_in(item.expression)
@@ -150,7 +159,9 @@ class SourceParts:
         return [(series,) for own in by_device.values() for series in own]
 
     def _with_items_of(self, catalog: Catalog) -> Query:
-        """The query without the items that have no series here, and without the targets of these items."""
+        """Return the query without the SELECT items that match no series in `catalog`, and without their
+        INTO targets.
+        """
         query = self._query
 
         def has_series(item: Item) -> bool:
@@ -185,7 +196,10 @@ def _selected_patterns(query: Query) -> list[str]:
 
 
 def _division_of(query: Query) -> _Division:
-    """A query cannot be divided if its targets are a list in the order of all its columns or devices."""
+    """Return the smallest unit into which the sources of a query can be divided: series, devices, or none.
+
+    For example, a query cannot be divided if its targets are a list in the order of all its columns or devices.
+    """
     selected = [item.expression for item in query.items]
     if len(query.into) != 1 or query.levels or query.tags:
         return _Division.NONE
@@ -225,7 +239,7 @@ def _in_batches(sources: Sequence[Source]) -> Iterator[Part]:
 
 @lru_cache(4_096)
 def _refusal(expression: Expression, kind: SqlType) -> str | None:
-    """Why an expression with one path does not take a series of this type, or None."""
+    """Return the error message if an expression with one path rejects a series of this type, and otherwise None."""
     schema = TimeseriesSchema("root.any.series", stored_as(kind), props=properties_of(kind, aligned=False))
     binder = Binder(Query((Item(expression),), ("root.any",)), RULES, StatementCache())
     try:

@@ -1,4 +1,4 @@
-"""What a run has to know about points outside of its windows, if its query has time-weighted aggregates.
+"""Finds the points outside a run's windows that affect its results, if the query has time-weighted aggregates.
 
 docs/internals/retention.md, "Values that hold", has the rules.
 """
@@ -17,11 +17,14 @@ from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 RISE_GAP_NS = 45 * UNITS_NS["d"]
-"""It covers a monthly reading that is two weeks late. One late point has so much time computed again."""
+"""The longest gap between two readings that an `increase` without 'max_gap' bridges in a continuous query.
+
+It covers a monthly reading that is two weeks late. After one late point, this much time is computed again.
+"""
 
 
 def reach_of(query: Query, precision: Precision) -> Reach:
-    """Raises 401 for invalid options."""
+    """Return how far a point can affect results outside its own window in this query. Invalid options raise 401."""
     holdings = [holding_of(call) for call in calls_of(query)]
     has_open_gap = any(call.name == Weighted.INCREASE and not holding_of(call).max_gap_ns for call in calls_of(query))
     return Reach(
@@ -32,7 +35,10 @@ def reach_of(query: Query, precision: Precision) -> Reach:
 
 
 class Neighbours:
-    """Finds the points that reach across a time. `known` has the sources of the query, by path."""
+    """Finds the points next to a given time whose held value or interpolated line extends across that time.
+
+    `known` has the sources of the query, by path.
+    """
 
     def __init__(self, reader: WindowReader, reach: Reach, known: Mapping[str, KnownSeries]) -> None:
         self._reader = reader
@@ -45,10 +51,11 @@ class Neighbours:
         return bool(max_gap and await self._reader.last_times(series, time, max(LEAST_TIME, time - max_gap)))
 
     async def cuts(self, copies: Sequence[Copy], expiries: Mapping[str, Expiry], needed_from: int) -> dict[str, int]:
-        """For each target, the last time at which a window may begin that depends on an expired point.
+        """Return, for each target, the last time at which a window may begin that depends on an expired point.
 
-        The value of such a point holds at most until the first one that is left. The answer is exact only if the
-        expiry has reached `needed_from`, and otherwise too late, but still before the windows that need that time.
+        The value of an expired point holds at most until the first remaining point. The result is exact only if the
+        expiry has reached `needed_from`. Otherwise it may be too late, but still lies before the windows that need
+        `needed_from`.
         """
         cuts = {copy.path: self._later(expiries[copy.path].of_sources, self._reach.max_gap) for copy in copies}
         by_expiry: dict[int, list[Copy]] = {}
@@ -62,7 +69,11 @@ class Neighbours:
         return cuts
 
     async def lines_across(self, copies: Sequence[Copy], time: int) -> dict[str, tuple[int, int | None]]:
-        """For each source with a point shortly before a time: that point, and the end of its line if it has one."""
+        """Return the interpolation line that crosses `time`, for each source with a point shortly before `time`.
+
+        A line is the timestamp of that point and the timestamp of the next one, or None if no point follows soon
+        enough.
+        """
         line_gap = self._reach.line_gap
         starts = await self._reader.last_times(self._series_of(copies), time, max(LEAST_TIME, time - line_gap))
         ends = await self._reader.first_times([self._known[path] for path in starts], time, self._later(time, line_gap))

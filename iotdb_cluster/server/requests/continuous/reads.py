@@ -33,7 +33,10 @@ class WindowReader:
         self.assumptions = context.assumptions
         self._planner = QueryPlanner(node, context, RULES)
         self._statements = StatementCache()
-        """The parts of a run would displace the statements of clients from the cache of the node."""
+        """The run's own statement cache.
+
+        In the node's cache, the parts of a run would displace the clients' statements.
+        """
         self._page_bytes = min(PAGE_BYTES, node.result_page_bytes)
         self._schedule = statement.schedule
         self._grouping = statement.query.grouping
@@ -83,9 +86,10 @@ class WindowReader:
         return found
 
     async def times_with_points(self, series: Sequence[KnownSeries], windows: range, max_gap: int) -> dict[str, Times]:
-        """For each series, the starts of the windows in which it has points. Without GROUP BY, the times of these.
+        """Return the starts of the windows in which each series has points, or without GROUP BY, the points'
+        timestamps.
 
-        With a `max_gap`, the windows in which the value of an earlier point holds count, too.
+        With a `max_gap`, the windows in which the value of an earlier point still holds count, too.
         """
         if self._grouping is None:
             return {path: points.times for path, points in (await self.points(series, windows)).items()}
@@ -105,7 +109,9 @@ class WindowReader:
         return await self._times("max_time", series, start, end)
 
     async def first_readings(self, calls: Sequence[WeightedCall], start: int, end: int) -> list[int | None]:
-        """As `first_times`, for the points at which the argument of each call is not null."""
+        """Return, for each call, the first time from `start` and before `end` at which its argument is not null, or
+        None.
+        """
         similar: dict[tuple[Formula, str], dict[str, KnownSeries]] = {}
         for series, formula in calls if start < end else ():
             name = WILDCARD if isinstance(formula.argument, Path) else split_series(series.path)[1]
@@ -125,7 +131,9 @@ class WindowReader:
         return {path: int(points.values[0]) for path, points in found.items()}
 
     async def _read(self, query: Query, series: Sequence[KnownSeries], windows: range | None) -> dict[str, Points]:
-        """The values of a query with one pattern, as if that matched just these series."""
+        """Run a query that has one pattern as if the pattern matched exactly these series, and return the points by
+        path.
+        """
         (pattern,) = Binder(query, RULES, self._statements).patterns
         found: dict[str, Points] = {}
         for low in range(0, len(series), PART_SERIES):
@@ -141,7 +149,7 @@ class WindowReader:
 
 
 def points_by_target(pages: Iterable[Sequence[TargetValues]]) -> dict[str, Points]:
-    """All values of some pages, for the targets that have any."""
+    """Collect the values of some result pages into the points of each target. Targets without values are left out."""
     parts: dict[str, list[Points]] = {}
     for page in pages:
         for copy, times, column in page:
@@ -157,7 +165,7 @@ def _joined(parts: Sequence[Points]) -> Points:
 
 
 def _columns_by_series(bound: BoundQuery) -> Iterator[Copy]:
-    """Each column of each scope, with the series that it is computed from in the place of a target."""
+    """Yield a `Copy` for each result column, with the path of the column's source series in place of a target."""
     for scope in bound.scopes:
         row_label = scope.labels[0] if scope.labels else None
         for place, output in enumerate(scope.outputs, len(scope.labels)):
@@ -170,7 +178,7 @@ def _of_all(function: str) -> Query:
 
 
 def _time_with_value(max_gap: str) -> Query:
-    """The time for which a value holds, in series of any type."""
+    """Build a query that gives the duration for which a value holds, for series of any type."""
     has_value, options = Call("is not null", (Path(ANY_NODES),)), (("value", "true"), ("max_gap", max_gap))
     return Query((Item(Call(Weighted.TIME_IN_STATE, (has_value,), options, Weighted.TIME_IN_STATE)),), (ROOT,))
 

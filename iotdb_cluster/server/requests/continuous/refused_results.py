@@ -1,4 +1,4 @@
-"""Notes the results of a run that the limit on series has refused."""
+"""Records the results of a run that could not be stored because the limit on the number of series was reached."""
 
 from collections.abc import Container, Sequence
 
@@ -12,7 +12,11 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 
 
 class RefusedResults:
-    """For one run. `known` has the series that existed at its start, and `waiting` is the record of its query."""
+    """Tracks the target series that one run could not create because of the limit on the number of series.
+
+    `known` has the series that existed at the start of the run, and `waiting` is the query's record of earlier
+    refusals.
+    """
 
     def __init__(self, known: Container[str], waiting: WaitingResults | None) -> None:
         self._known = known
@@ -29,7 +33,10 @@ class RefusedResults:
                 self._new[piece.copy.path] = piece.copy
 
     def note_refusal(self, pieces: Sequence[TargetValues], error: RequestError) -> list[TargetValues]:
-        """The rows of a device were refused. Returns the pieces that are not to blame, because their targets exist."""
+        """Record that the series limit has refused the rows of a device, and return the pieces whose targets exist.
+
+        Those pieces did not cause the refusal, so they can be written again.
+        """
         self._message = error.message
         for piece in pieces:
             if piece.copy.path not in self._known:
@@ -46,7 +53,10 @@ class RefusedResults:
         return WaitingResults.of(devices, self._first, reason)
 
     def has_found_room(self, left_out: Container[str]) -> bool:
-        """True if a device that was waiting has got a target. The sources in `left_out` have got none."""
+        """Return True if the run has created a target for a device whose results were waiting for the series limit.
+
+        The sources in `left_out` do not count, because they got no target.
+        """
         if self._waiting is None:
             return False
         created = [copy for path, copy in self._new.items() if path not in self._refused]

@@ -30,7 +30,7 @@ class Expiry(NamedTuple):
     of_sources: int
     """Expiry may have deleted points of the sources up to this time."""
     is_exact: bool
-    """The deletion has reached that time. So older points that exist were written afterwards."""
+    """True if the deletion has certainly reached `of_sources`. Any older points were then written afterwards."""
     of_target: int
     """Expiry may have deleted results up to this time."""
     target_ttl: int
@@ -44,7 +44,10 @@ class Incomplete(NamedTuple):
 
     windows: Sequence[tuple[int, int]] = ()
     cut: Sequence[tuple[int, int]] = ()
-    """Those of which a merge brings only the end. They get no first result, which would keep out the merged one."""
+    """The windows of which a merged backup brings only the end.
+
+    They get no first result, because that would keep out the backup's result.
+    """
 
 
 COMPLETE = Incomplete()
@@ -60,10 +63,16 @@ class Target:
     with_points: Times
     """The windows in which the selected series have points."""
     extent: tuple[int, int] | None
-    """The times of their first and their newest point. None if they have none, or the run does not need them."""
+    """The timestamps of the first and the newest point of the selected series.
+
+    None if they have no points, or if the run does not need these timestamps.
+    """
     expiry: Expiry
     cut: int
-    """Windows that begin up to this time may have lost points. It is later than the expiry if values hold."""
+    """The time up to which windows may have lost points, judged by their start.
+
+    It is later than the expiry time if the value of an expired point would still hold.
+    """
     incomplete: Incomplete = COMPLETE
 
 
@@ -72,13 +81,16 @@ class Decision(NamedTuple):
     removed: Times = NO_TIMES
     lost: Times = NO_TIMES
     has_frozen: bool = False
-    """Some windows have a frozen result, or cannot get one."""
+    """True if some windows have a frozen result, or cannot get a result."""
     has_revived: bool = False
-    """Some windows before the expiry get their first result."""
+    """True if some windows before the expiry time get their first result."""
 
 
 class ResultRules:
-    """The rules for one run, which ends before the time `end`."""
+    """Decides which results a run of a continuous query writes, removes or reports as lost.
+
+    The run ends before `end`.
+    """
 
     def __init__(self, query: ContinuousQuery, statement: CreateContinuousQuery, end: int) -> None:
         self._query = query
@@ -99,14 +111,14 @@ class ResultRules:
         return bool(self._late or self._deletes)
 
     def is_late(self, times: Times) -> Mask:
-        """True for the windows in which points were written since they were last computed."""
+        """Return a mask of the windows whose sources got new points since the windows were last computed."""
         return _within(times, self._late)
 
     def deletes_of(self, copy: Copy) -> list[MarkedSpan]:
         return [span for span in self._deletes if any(map(span.pattern.matches, copy.reads))]
 
     def first_cut_window(self, expired: int) -> int:
-        """The start of the first window that still has some of its time after an expiry."""
+        """Return the start of the first window that has not expired completely, given the last expired time."""
         if not self._has_windows:
             return expired + 1
         window = self._schedule.window_at(expired - self._query.look_back)
@@ -157,7 +169,10 @@ class ResultRules:
         return Decision(new.times[is_written | is_revived], removed, lost, has_frozen, bool(is_revived.any()))
 
     def _valid_results(self, target: Target) -> Points:
-        """A window without points has no result, unless FILL gives it one."""
+        """Return the computed results that may be stored.
+
+        A window without points has none, unless FILL gives it one.
+        """
         new = target.computed
         if not self._has_windows or not len(new):
             return new
@@ -173,14 +188,14 @@ class ResultRules:
         return new.where(is_valid)
 
     def is_old(self, target: Target, times: Times) -> Mask:
-        """True for the windows that may have lost points."""
+        """Return a mask of the windows that may have lost points, by expiry or otherwise, and were not reopened."""
         reopened = [*self._reopened.get(EVERY_DEVICE, ()), *self._reopened.get(target.copy.device, ())]
         return ((times <= target.cut) | _within(times, target.incomplete.windows)) & ~_within(times, reopened)
 
     def _may_revive(self, target: Target, times: Times) -> Mask:
-        """True for the old windows whose points were written after the expiry, if they have no result.
+        """Return a mask of the old windows that may get a first result, because their points came after the expiry.
 
-        A window with the expiry in its middle may instead have lost its first points before the query saw it.
+        A window with the expiry time in its middle may instead have lost its first points before the query saw it.
         """
         may_revive = ~_within(times, target.incomplete.cut)
         if not target.expiry.is_exact:
@@ -191,7 +206,9 @@ class ResultRules:
         return may_revive & (is_history | (times > target.cut))
 
     def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[MarkedSpan]) -> Times:
-        """The frozen results whose windows have changed."""
+        """Return the times of the frozen results that are outdated, because points were written or deleted in their
+        windows.
+        """
         expired = target.expiry.of_sources
         is_cut = frozen >= self.first_cut_window(expired)
         is_unexpected = ~is_cut & ~_has(unchanged, frozen) & target.expiry.is_exact
@@ -202,7 +219,7 @@ class ResultRules:
         return frozen[has_new_points | has_deletes]
 
     def _in_windows(self, spans: Iterable[MarkedSpan]) -> list[tuple[int, int]]:
-        """For each span, the range in which the windows that it touches begin."""
+        """Return, for each span, the first and the last time at which a window that overlaps the span may begin."""
         return [(self._schedule.start_of(self._schedule.window_at(span.first)), span.last) for span in spans]
 
 
@@ -214,7 +231,7 @@ def _within(times: Times, ranges: Iterable[tuple[int, int]]) -> Mask:
 
 
 def _has(ascending: Times, times: Times) -> Mask:
-    """True for the times that are among the ascending ones."""
+    """Return a mask of the `times` that occur in the sorted array `ascending`."""
     if not len(ascending):
         return np.zeros(len(times), np.bool_)
     found: Mask = ascending[np.minimum(ascending.searchsorted(times), len(ascending) - 1)] == times
@@ -222,7 +239,7 @@ def _has(ascending: Times, times: Times) -> Mask:
 
 
 def _compared(new: Points, stored: Points) -> tuple[Mask, Mask]:
-    """For each new result: whether its window has a stored one, and whether that is equal."""
+    """Return two masks over the new results: whether the window has a stored result, and whether both are equal."""
     if not (len(new) and len(stored)):
         return np.zeros(len(new), np.bool_), np.zeros(len(new), np.bool_)
     at = np.minimum(stored.times.searchsorted(new.times), len(stored) - 1)

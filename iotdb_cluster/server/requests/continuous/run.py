@@ -39,15 +39,15 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
 log = structlog.get_logger()
 
 _CELLS_MAX = 1_000_000
-"""One run has about so many results. It covers at most a day, or an hour of rows without GROUP BY."""
+"""The approximate limit on the results of one run. A run also covers at most a day, or an hour without GROUP BY."""
 _TAG_CHANGES_MAX = 1_000
-"""One run brings the tags of so many existing targets up to date, since each takes an entry."""
+"""The most targets whose tags one run updates. There is a limit because each update takes a log entry."""
 
 _NO_SERIES = "the last run found no series: check the paths in SELECT and FROM"
 
 
 class ContinuousQueryRun:
-    """One run, with the privileges that the creator of the query has now."""
+    """Executes one run of a continuous query, with the privileges that the query's user has now."""
 
     def __init__(self, node: NodeParts, query: ContinuousQuery) -> None:
         self._node = node
@@ -75,9 +75,10 @@ class ContinuousQueryRun:
         return RunTargets(self._query, self._select, catalog, self._reader, self._node.cluster.ready_state())
 
     async def compute(self, pending: range) -> RunResult:
-        """Compute the first of the pending windows.
+        """Compute the earliest of the pending windows, as many as fit into one run.
 
-        Begin again if a source or target is widened meanwhile, and with fewer windows if their strings are too long.
+        The run starts again if the type of a source or target is widened meanwhile, and with fewer windows if their
+        strings are too long.
         """
         self._window_count = len(pending)
         while True:
@@ -125,7 +126,10 @@ class ContinuousQueryRun:
         )
 
     def _losses_by_mixed_devices(self, parts: Sequence[BoundPart], windows: range) -> list[Loss]:
-        """Each covers all results so far, because nothing tells since when the query has had several devices."""
+        """Return a loss record if the query tests or combines several devices where one was probably meant.
+
+        The record covers all results so far, because nothing tells since when the query has matched several devices.
+        """
         if not supports(self._node.cluster.state.format, Feature.MIXED_DEVICES):
             return []
         last = self._schedule.start_of(windows.stop) - 1
@@ -135,7 +139,10 @@ class ContinuousQueryRun:
         ]
 
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
-        """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""
+        """Widen the data types of targets that no longer fit their results, and raise `TypeChanged` if any was widened.
+
+        A target stays left out if widening would round one of its stored results.
+        """
         if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
             return
         await check_current(self._node, self._query)
@@ -145,7 +152,9 @@ class ContinuousQueryRun:
             raise TypeChanged("the run has widened its targets")
 
     async def _first_windows(self, pending: range, targets: RunTargets, trusted: int) -> range:
-        """Skip the windows before the next point, held value or result, and take as many as one run may have.
+        """Choose the windows of this run from the pending ones.
+
+        It skips the windows before the next point, held value or stored result, and takes as many as one run may have.
 
         From the window `trusted` on, only points and stored results count.
         """
@@ -173,7 +182,7 @@ class ContinuousQueryRun:
         return start if later else self._query.created
 
     async def _update_tags(self, copies: Sequence[Copy], known: Mapping[str, KnownSeries]) -> None:
-        """Give existing targets the tags that their sources have got or changed since."""
+        """Copy new and changed tags from the source series to their existing targets."""
         plans: list[ChangePropertiesPlan] = []
         for copy in copies:
             if copy.props and copy.path in known:

@@ -1,4 +1,4 @@
-"""Binds the parts of a continuous query, and finds a usable target for each column. The others are left out."""
+"""Binds the parts of a continuous query, and finds a usable target for each column. Other columns are left out."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -23,7 +23,7 @@ from iotdb_cluster.types.spans import ALL_TIMES
 from iotdb_cluster.types.widening import former_types, type_for_both
 
 _NAMED_MAX = 3
-"""A message names so many of the series that were left out."""
+"""The most series that a message lists by name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class BoundPart:
 
 
 class SharedTarget(ExpressionRefused):
-    """Two columns have the same target."""
+    """Raised or recorded when two result columns of a query would be written to the same target series."""
 
 
 class RunTargets:
@@ -53,7 +53,7 @@ class RunTargets:
         self.left_out: dict[str, RequestError] = dict(self._parts.unfit)
         """The sources without results, each with the reason."""
         self.too_narrow: dict[str, TypeChange] = {}
-        """The targets that no longer take their results, because a source was widened."""
+        """The type changes needed by targets that can no longer hold their results, because a source was widened."""
         may_share = self._parts.is_divided and not is_one_to_one(select)
         self._notes_source = may_share and supports(state.format, Feature.QUERY_UPKEEP)
 
@@ -63,7 +63,10 @@ class RunTargets:
         return [replace(part, copies=[copy for copy in part.copies if id(copy) not in losers]) for part in parts]
 
     def divide(self, part: BoundPart, windows: range, error: RequestError) -> list[BoundPart]:
-        """Halve a part whose computation has failed, in order to find its odd source. Leave out a single one."""
+        """Split a part whose computation has failed into halves, in order to find the source that causes the error.
+
+        If the part has only one source, that source is left out.
+        """
         wanted = {(copy.path, copy.selected) for copy in part.copies}
         return [
             replace(half, copies=[copy for copy in half.copies if (copy.path, copy.selected) in wanted])
@@ -74,7 +77,9 @@ class RunTargets:
         self.left_out.setdefault(copy.selected[0], error)
 
     def describe_left_out(self) -> str:
-        """Names the first sources that were left out, with the reasons. Empty if there are none."""
+        """Return a message that names the first sources that were left out, with the reasons, or "" if
+        there are none.
+        """
         named = [
             f"{current_path_text(path)} ({self.left_out[path].message[:300]})"
             for path in sorted(self.left_out)[:_NAMED_MAX]
@@ -121,15 +126,20 @@ class RunTargets:
             self.too_narrow[target.path] = TypeChange(target.path, target.data_type, wider)
 
     def _inherited(self, copy: Copy) -> Properties:
-        """The tags that all selected series of a column have, including those that their paths stand for."""
+        """Return the properties that a target inherits: the tags that all selected series of its column share.
+
+        Tags that follow from a series' path count, too. If sources could compete for the target, the source is
+        recorded.
+        """
         every = [self._tag_keys.with_tags(self.known[path].schema).props for path in copy.selected]
         tags = [pair for pair in every[0] if pair[0].startswith(TAG) and all(pair in props for props in every)]
         return ((SOURCE, copy.selected[0]), *tags) if self._notes_source else tuple(tags)
 
     async def _losers(self, copies: Sequence[Copy]) -> set[int]:
-        """The identities of the copies whose target belongs to another one. They are left out.
+        """Leave out the columns whose target belongs to another column, and return the `id()` of their `Copy` objects.
 
-        A target belongs to the source that has created it. If that is unknown, the one with the oldest point gets it.
+        A target belongs to the source that has created it. If that is unknown, the source with the oldest point gets
+        it.
         """
         by_target: dict[str, list[Copy]] = {}
         for copy in copies:
@@ -153,12 +163,12 @@ class RunTargets:
 
 
 def warnings_of(parts: Sequence[BoundPart]) -> list[str]:
-    """Where the query tests or combines several devices, although its creator most likely meant each by itself."""
+    """Return the distinct warnings that the query tests or combines several devices, where one was probably meant."""
     return list(dict.fromkeys(warning for part in parts for warning in part.bound.warnings))
 
 
 def names_of(paths: Sequence[str]) -> str:
-    """The first of some series, for a message."""
+    """List the first few series paths for a message, followed by the number of the others."""
     return _listed([current_path_text(path) for path in sorted(paths)[:_NAMED_MAX]], len(paths))
 
 

@@ -1,4 +1,20 @@
-"""Computes some windows for the parts of a continuous query, and changes the stored results where they differ."""
+"""Computes some windows for the parts of a continuous query, and changes the stored results where they differ.
+
+A window may be computed many times, because points arrive late or are deleted. Meanwhile, its raw points may expire.
+The invariant is that a stored result is never replaced by one from fewer points. So for each part of the query,
+`WindowUpdate` computes the results, reads the stored ones, and only then asks how far the sources have expired.
+`results.ResultRules` decides from that what to write and what to remove. These terms are used:
+
+- The *reach* of a query is how far a point counts outside its own window. Only time-weighted aggregates have one.
+- The *cut* of a target is the last time at which a window may begin that has lost points by expiry.
+- A stored result up to the cut is *frozen*: it stays as it is, and a change in its window is reported as a *loss*.
+- A window up to the cut that has no result is *revived* if points are written into it later. Its time range is then
+  *reopened*, so that more points can update the new result until the next deletion.
+- A *gap* is a time range outside the run whose results a change affects too, as with FILL. It joins the backlog.
+
+For example, the hourly sum of 08:00 is 240, and the points of that hour expire. If a late point with the value 1
+arrives for 08:30, the 240 stays and a loss is listed. If the hour had had no result, it would be revived with 1.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import reduce
@@ -45,15 +61,16 @@ from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.spans import MarkedSpan
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
-"""A write that is refused with one of these codes will be refused again, while other targets can be written."""
+"""The status codes of write errors that concern only one target. A retry would fail, but other targets can be written.
+"""
 
 
 class RunSuperseded(NoLeader):
-    """The meta log no longer waits for this run of a query, so the run must write nothing more."""
+    """Raised when the meta log no longer waits for this run of a query, so that the run must write nothing more."""
 
 
 class WindowUpdate:
-    """Updates the results of some windows part by part, and collects what the meta group has to know about that."""
+    """Updates the stored results of some windows part by part, and collects the run's notes for the meta group."""
 
     def __init__(
         self,
@@ -116,7 +133,10 @@ class WindowUpdate:
         return []
 
     async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
-        """After all parts. The run has skipped the empty windows from `skipped_from` to its first one."""
+        """Return the losses, reopened time ranges and gaps that the run has found. Call this after all parts.
+
+        The run has skipped the empty windows from `skipped_from` up to its first window.
+        """
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
         losses += self._counters.losses(self._node.cluster.state.format)
         for cause, by_source in self._lost.items():
@@ -165,7 +185,10 @@ class WindowUpdate:
         return targets
 
     async def _record_lost_files(self, copies: Sequence[Copy]) -> None:
-        """A node may have set a file aside just before the points were read, and before its leader reports that."""
+        """Make sure that the meta log knows of all lost data files in the source databases.
+
+        A node may have set a damaged file aside just before the points were read, and before its leader reports that.
+        """
         state = self._node.cluster.ready_state()
         if supports(state.format, Feature.INCOMPLETE_RANGES):
             devices = {split_series(path)[0] for copy in copies for path in copy.reads}
@@ -177,20 +200,27 @@ class WindowUpdate:
         return [self._targets.known[path] for path in paths]
 
     def _needs_points(self) -> bool:
-        """True unless a window has a result exactly if it has points."""
+        """Return True if the results alone do not show which windows contain points, so that this must
+        be read as well.
+        """
         select = self._select
         calls = [part for item in select.items for part in parts_of(item.expression) if isinstance(part, Call)]
         is_plain = all(call.name in AGGREGATES and not call.name.startswith("count") for call in calls)
         return not is_plain or any(clause is not None for clause in (select.where, select.having, select.fill))
 
     def _has_cut_window(self, expiries: Mapping[str, Expiry]) -> bool:
-        """True if the expiry of a source lies within one of the windows, or within the reach of a value before."""
+        """Return True if a source's expiry time lies in one of the windows, or so shortly before that a value still
+        holds.
+        """
         earliest = self._start - self._query.reach.max_gap
         times = {expiry.of_sources for expiry in expiries.values() if expiry.of_sources >= earliest}
         return any(self._rules.first_cut_window(time) < self._end for time in times)
 
     async def _find_gaps(self, targets: Sequence[Target]) -> None:
-        """A new point may be the first or the newest of its series. Then FILL has windows up to its neighbour."""
+        """Record the empty windows next to the run that FILL must now fill, because of a late point.
+
+        The late point may be the first or the newest of its series. Then all windows up to its neighbour need results.
+        """
         sources = self._sources_of([one.copy for one in targets if self._rules.is_late(one.with_points).any()])
         before = min((await self._reader.last_times(sources, self._start)).values(), default=self._start)
         after = max((await self._reader.first_times(sources, self._end)).values(), default=self._end)
@@ -200,7 +230,11 @@ class WindowUpdate:
             self._gaps.append(MarkedSpan(self._end, after))
 
     async def _find_changed_lines(self, targets: Sequence[Target]) -> None:
-        """If the first point from the start of the run on has changed, so has the line from the point before it."""
+        """Record the earlier windows that need computing again, because an interpolation line into this run has
+        changed.
+
+        If the first point from the start of the run on has changed, so has the line from the point before it.
+        """
         lines = await self._neighbours.lines_across([target.copy for target in targets], self._start)
         earliest = self._start
         for target in targets:
@@ -218,7 +252,9 @@ class WindowUpdate:
     # -- writing -----------------------------------------------------------------------------------------------------
 
     async def _remove(self, target: Target, removed: Times) -> None:
-        """One DELETE for each run of neighbouring results."""
+        """Delete a target's stored results at the `removed` times, with one DELETE for each stretch of consecutive
+        results.
+        """
         if not len(removed):
             return
         path, times = target.copy.path, target.stored.times
@@ -249,7 +285,10 @@ class WindowUpdate:
             await self._write(innocent, part)
 
     def _may_wait(self, refused: RefusedPieces) -> bool:
-        """True if the limit on series has refused a new target. One that was deleted during the run fails the run."""
+        """Return True if the refused results may wait, because the limit on series has refused a new target.
+
+        In contrast, a target that was deleted during the run fails the run.
+        """
         has_record = supports(self._node.cluster.state.format, Feature.WAITING_RESULTS)
         has_new_target = any(piece.copy.path not in self._targets.known for piece in refused.pieces)
         return isinstance(refused.error, TooManySeries) and has_record and has_new_target
@@ -274,7 +313,9 @@ class WindowUpdate:
             self._revived_devices.add(copy.device)
 
     async def _losses_of_left_out(self) -> list[Loss]:
-        """A series that was left out has lost something only if it has points in the windows."""
+        """Return a loss record for the sources that were left out, if any of them has points that affect
+        the windows.
+        """
         series = [self._targets.known[path] for path in self._targets.left_out]
         if not (series and self._windows):
             return []
@@ -284,7 +325,10 @@ class WindowUpdate:
         return [loss] if found else []
 
     async def _losses_by_deletes(self, copies: Sequence[Copy], start: int) -> list[Loss]:
-        """A result that has expired cannot be removed. So the queries that have read it never hear of the DELETE."""
+        """Return a loss record for the DELETEs that cannot reach the queries which read this query's results.
+
+        A result that has expired cannot be removed. So the queries that have read it never hear of the DELETE.
+        """
         affected = [copy for copy in copies if self._rules.deletes_of(copy) and self._expiry.is_read(copy)]
         expiries = await self._expiry.of(affected) if affected else {}
         ranges: dict[str, list[tuple[int, int]]] = {}
@@ -311,7 +355,10 @@ async def check_current(node: NodeParts, query: ContinuousQuery) -> None:
 
 
 def _only(piece: TargetValues, written: Times) -> TargetValues:
-    """A piece with just these of its values. Equal results are not written again, since a write causes another run."""
+    """Return the piece with only its values at the `written` times.
+
+    Unchanged results are not written again, because a write causes another run.
+    """
     if len(written) == len(piece.times) and written[0] == piece.times[0] and written[-1] == piece.times[-1]:
         return piece
     is_written = np.isin(piece.times, written) if len(written) else np.zeros(len(piece.times), np.bool_)
