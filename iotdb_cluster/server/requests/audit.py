@@ -14,7 +14,10 @@ from iotdb_cluster.sql.statements import Statement
 log = structlog.get_logger()
 
 PART_MAX_CHARACTERS = 2_000
-"""Of the details, the statement, and the objects, each, in one line. Journals cut or split much longer lines."""
+"""The most characters that one line has for each of the details, the statement and the objects.
+
+Journals cut or split much longer lines.
+"""
 
 _RELEASED_SPELLING = {
     "CreateDatabase": "SetStorageGroup",
@@ -22,13 +25,18 @@ _RELEASED_SPELLING = {
     "database": "storage_group",
     "databases": "storage_groups",
 }
-"""Programs read the audit log. So classes and fields that were renamed after a release keep their old names there."""
+"""The names under which renamed classes and fields appear in the audit log.
+
+Programs read that log, so it keeps the names that were released.
+"""
 
 
 def audited_statement(
     statement: Statement, text: str, user: str, address: str, objects: Sequence[str]
 ) -> AbstractContextManager[None]:
-    """Like `audited`, with the class of the statement as the action, and its fields as the details.
+    """Return a context manager that writes an audit line for a SQL statement, as `audited` does.
+
+    The class of the statement is the action, and its fields are the details.
 
     `text` is the statement as it was sent. It is left out if it has a password.
     """
@@ -97,7 +105,7 @@ def _text_in_parts(text: str) -> list[str]:
 
 
 def _in_parts(names: Sequence[str]) -> list[list[str]]:
-    """The names for each line. No name is cut, and there is always a first part."""
+    """Divide the distinct names into one list for each log line. No name is cut, and there is always a first list."""
     parts: list[list[str]] = [[]]
     characters = 0
     for name in dict.fromkeys(names):

@@ -32,10 +32,13 @@ _MILLISECONDS = re.compile("[0-9]{1,12}")
 
 
 class Clients:
-    """One object serves all clients of a node. Thread-safe."""
+    """Handles logins, statements and writes for all client interfaces of a node. Any thread may call it."""
 
     def __init__(self, node: NodeParts, writes: Writes, own: OwnNode, gateway_key: str = "") -> None:
-        """Only a gateway with `gateway_key` may name the address of its client."""
+        """Set up the shared state of all clients.
+
+        Only a gateway with `gateway_key` may name the address of its client.
+        """
         self._gateway_key = gateway_key
         self._own = own
         self.node = node
@@ -83,7 +86,10 @@ class Clients:
         return session
 
     def report_refusal(self, session: Session, causes: Sequence[str], forwarded: Mapping[str, str]) -> None:
-        """Record a request that a gateway has refused. Other callers cannot name another address than their own."""
+        """Record a write that a gateway has refused, for SHOW REFUSED WRITES.
+
+        Only a gateway can name another client address.
+        """
         address = forwarded_address(forwarded, self._gateway_key) or session.login.address
         record_causes(self.node, session, address, list(causes))
 
@@ -105,13 +111,19 @@ class Clients:
             self._knows_accounts = True
 
     async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
-        """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
+        """Write the rows that the user may write.
+
+        Return the errors of refused rows and values, by position in the request.
+        """
         rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
         permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
         return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
 
     def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
-        """The node where the next write to a device is faster, for each written part of a request. None: this node."""
+        """Return, for each row or tablet of a request, the address of the node that would write it faster, or None.
+
+        That node is the last known leader of the device's data group. None means this node, or that none is known.
+        """
         state, table = self.node.cluster.ready_state(), self.node.cluster.ready_table()
         if rows.count == 1 and len(rows.blocks) == 1:
             # A row or a tablet has one device. Arrays would take longer than the rest of its routing.
@@ -136,7 +148,10 @@ class Clients:
         return cast(list[Address | None], found.tolist())
 
     def _other_leader(self, group: GroupId) -> Address | None:
-        """The client address of the node that took the last write to a data group. None if it was this node."""
+        """The client address of the node that took the last write to a data group.
+
+        None if it is this node, or is unknown.
+        """
         leader, context = self.node.group_client.last_leader(group), self.node.context
         if leader is None or leader == context.me.identifier:
             return None

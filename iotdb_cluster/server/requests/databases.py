@@ -1,4 +1,4 @@
-"""Creates, spreads and drops databases, and sets their tag keys."""
+"""Creates and drops databases, spreads (shards) them over data groups, and sets their tag keys."""
 
 from collections.abc import Mapping, Sequence
 from itertools import islice, starmap
@@ -35,7 +35,10 @@ _KEYS_OF_ENTRY = 1_000
 
 
 class Databases:
-    """Thread-safe. Without `spreads`, a new database is spread only if its creator asks for that."""
+    """Creates, spreads (shards) and drops databases through the meta log. Any thread may call it.
+
+    Without `spreads`, a new database is spread only if its creator asks for that.
+    """
 
     def __init__(
         self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
@@ -69,7 +72,10 @@ class Databases:
         await self._group_client.retry_while_moving(attempt, deadline)
 
     async def begin_restore(self, step: RestoreBegun, limit: int | None, deadline: Deadline) -> None:
-        """Claim the path of a database that is to be restored. With a `limit`, it is spread even in one group."""
+        """Reserve the path of a database that is to be restored.
+
+        With a `limit`, it gets buckets even in one data group.
+        """
 
         async def attempt() -> None:
             self._state_without_purge(step.path)
@@ -81,7 +87,10 @@ class Databases:
         await self._group_client.retry_while_moving(attempt, deadline)
 
     def _state_without_purge(self, path: str) -> MetaState:
-        """Raise `PurgeUnfinished` while a new database must wait. The meta log would say so, too, but with an entry."""
+        """Return the meta state, or raise `PurgeUnfinished` if a dropped database is still in the way of this path.
+
+        The meta log would refuse the new database too, but that would cost an entry.
+        """
         state = self._cluster.ready_state()
         if (refusal := state.purge_error(path)) is not None:
             raise refusal
@@ -90,7 +99,10 @@ class Databases:
     async def _spread_of_new(
         self, path: str, limit: int | None, deadline: Deadline, *, needs_buckets: bool = False
     ) -> list[bytes]:
-        """The plans, if any, that must come before a database is created. `needs_buckets`: even in one group."""
+        """Return the plans, if any, that spread a new database, and that must be logged before it is created.
+
+        With `needs_buckets`, the database is divided into buckets even if it stays in one data group.
+        """
         state, table = self._cluster.ready_state(), self._cluster.ready_table()
         is_known = table.slot_map.is_spread(path)
         if limit is None:
@@ -141,7 +153,10 @@ class Databases:
         await self._wait_for_purges(dropped, deadline)
 
     async def _wait_for_purges(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:
-        """Until a group has purged, a node with an old meta log can still read and write the database there."""
+        """Wait until all data groups have deleted the dropped databases, or raise `OutcomeUnknown` at the deadline.
+
+        Until a group has done so, a node with an outdated meta log can still read and write the database there.
+        """
         try:
             await self._cluster.catch_up(deadline)
         except NoLeader as late:
@@ -158,7 +173,10 @@ class Databases:
     # -- expiry ------------------------------------------------------------------------------------------------------
 
     async def record_expiry(self, deadline: Deadline) -> None:
-        """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
+        """Record in the meta log how far the TTLs have expired points by now. Call this before a TTL changes or ends.
+
+        Continuous queries need the record, so that they do not compute windows again from the remaining points.
+        """
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
             expired = expiry_of(state, await guarded_time_ns(self._context, self._cluster))
@@ -171,16 +189,24 @@ class Databases:
     # -- tag keys ----------------------------------------------------------------------------------------------------
 
     def separates_policies(self, database: str) -> bool:
-        """False for a database of a release in which all retention policies shared their series."""
+        """Return True if each InfluxDB retention policy of a database has its own series.
+
+        That is False for a database from a release in which all retention policies shared their series.
+        """
         return self._cluster.ready_state().tag_keys.has(database, 0) or self._would_separate(database)
 
     def _would_separate(self, database: str) -> bool:
-        """True for a new database, unless a node of format 2 may still write to it by the old rule."""
+        """Return True if the database does not exist yet, and would get separate series for each retention policy.
+
+        It would not while a node of format 2 may still write to it by the old rule.
+        """
         state = self._cluster.ready_state()
         return supports(state.format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
 
     async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Give paths their tag keys, unless they have as many. This node knows all owners afterwards.
+        """Register the tag keys of each path, unless it already has a list of keys of that length.
+
+        Afterwards, this node knows which keys each of these paths has.
 
         Every node keeps all keys, so the fullest one decides. Raises `TooManySeries` if some keys did not fit.
         """
@@ -201,7 +227,10 @@ class Databases:
             raise too_many_series(fullest_node)
 
     async def enter_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
-        """Log claims, whatever the limit on series says. This node knows their outcome afterwards."""
+        """Write claims of tag keys to the meta log, ignoring the limit on series.
+
+        This node knows their outcome afterwards.
+        """
         if supports(self._cluster.ready_state().format, Feature.TAG_KEY_CHANGES):
             plans = [plan_of(TagKeyChanges.of(claimed=some).payload()) for some in _in_entries(claims)]
         else:
@@ -210,7 +239,7 @@ class Databases:
         await self._cluster.catch_up(deadline)
 
     async def free_tag_keys(self, entries: Sequence[PathKeys], deadline: Deadline) -> None:
-        """It needs `Feature.TAG_KEY_CHANGES`."""
+        """Remove these lists of tag keys from their paths, through the meta log. It needs `Feature.TAG_KEY_CHANGES`."""
         await self._to_meta_group(
             [plan_of(TagKeyChanges.of(freed=some).payload()) for some in _in_entries(entries)], deadline
         )
@@ -221,7 +250,10 @@ def _in_entries(entries: Sequence[PathKeys]) -> list[Sequence[PathKeys]]:
 
 
 def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dict[str, int]:
-    """The expired times of the databases that follow their time to live alone. The others have their own record."""
+    """Return the expired times of the databases that follow their TTL alone.
+
+    Guarded databases have their own record.
+    """
     guarded = {guard.database for guard in state.continuous_queries.guarded}
     found: dict[str, int] = {}
     for database in state.databases:
@@ -232,7 +264,9 @@ def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dic
 
 
 def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
-    """For each path, the generation that lives, and those that are unknown or are being purged."""
+    """Return the generations that a DROP of these paths concerns: the current ones, and those unknown or
+    being purged.
+    """
     ended = sorted(state.unknown_databases.found.union(state.generations.purges))
     found: list[Dropped] = []
     for path in databases:

@@ -26,7 +26,10 @@ _HIDDEN = "(needs READ_DATA on root.**)"
 
 
 async def record_report(node: NodeParts, session: Session, status: JobStatus) -> None:
-    """A login is enough, because a job that lacks a privilege must be able to say so."""
+    """Store a job's status report in the meta log.
+
+    A login is enough, because a job that lacks a privilege must be able to say so.
+    """
     node.cluster.ready_state().require(Feature.JOBS)
     status = status.with_safe_texts()
     status.check()
@@ -67,7 +70,7 @@ async def show_jobs(node: NodeParts, session: Session, deadline: Deadline) -> An
 
 
 async def drop_job(node: NodeParts, session: Session, statement: DropJob, deadline: Deadline) -> None:
-    """The statement needs the user only if several users have a job of this name."""
+    """Execute DROP JOB. The statement has to name the user only if several users have a job of this name."""
     await node.cluster.catch_up(deadline)
     named = [
         job.key

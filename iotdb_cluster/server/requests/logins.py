@@ -30,13 +30,16 @@ from iotdb_cluster.types.identity import META_GROUP
 log = structlog.get_logger()
 
 DELAYS_MS = (0, 0, 0, 0, 0, 125, 250, 500, 1_000)
-"""By the number of recent failures of an address. Clients give up a login after 2 s."""
+"""The delay of a login, by the number of recent failures from its address. Clients give up a login after 2 s."""
 FORGIVEN_AFTER_MS = 10_000
-"""An address has one failure less after this time."""
+"""The time after which one failed login of an address is forgotten."""
 WAITING_MAX_COUNT = 16
-"""Further logins do not wait. Each one holds a thread of the gateway, which has 32."""
+"""The most logins that are delayed at once. Others do not wait, because each holds one of the gateway's 32 threads."""
 HASHES_MAX_COUNT = min(4, max(1, (os.cpu_count() or 1) // 2))
-"""Each hash takes 8 MB and a core, and nobody needs a login to cause one. Half of the cores stay free for writes."""
+"""The most password hashes that are computed at once, so that half of the cores stay free for writes.
+
+Each hash takes 8 MB and a core, and anybody can cause one without a login.
+"""
 RENEWAL_TIMEOUT_MS = 500
 """How long a login waits for the meta group to store a stronger hash."""
 RENEWAL_RETRY_MS = 600_000
@@ -53,9 +56,9 @@ class WrongLogin(RequestError):
 @dataclass(slots=True)
 class _Address:
     forgiven_at_ms: int
-    """When it has no failures any more."""
+    """The time at which all failed logins of the address are forgotten."""
     turn: threading.Lock = field(default_factory=threading.Lock)
-    """An address gets one hash at a time, so that other addresses do not queue behind its guesses."""
+    """A lock that allows the address one hash at a time, so that other addresses do not queue behind its guesses."""
 
     def penalty_ms(self, now_ms: int) -> int:
         """The time until all failures are forgiven. Failures beyond those of the longest delay do not count."""
@@ -63,7 +66,10 @@ class _Address:
 
 
 class Logins:
-    """Thread-safe. If threads race, a failure may not be counted."""
+    """Checks user names and passwords, and delays logins from addresses with recent failures.
+
+    Any thread may call it. If threads race, a failure may not be counted.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
         self._context = context
@@ -78,12 +84,15 @@ class Logins:
         self._wrong: BoundedCache[bytes, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
         self._addresses: BoundedCache[str, _Address] = BoundedCache(REMEMBERED_MAX_COUNT)
         self._has_failed: BoundedCache[tuple[str, str], bool] = BoundedCache(REMEMBERED_MAX_COUNT)
-        """By address and user: whether the last login failed."""
+        """Whether the last login failed, by address and user."""
         self._renew_at_ms: BoundedCache[str, int] = BoundedCache(REMEMBERED_MAX_COUNT)
-        """By secret: the earliest time for another attempt to replace it."""
+        """The earliest time for another attempt to replace a weak password hash, by that hash."""
 
     async def check(self, address: str, user: str, password: str) -> Login:
-        """Raises `WrongLogin`, in the same way and after the same time whether the user exists or not."""
+        """Check a user name and password, and return the login.
+
+        A failure raises `WrongLogin`, in the same way and after the same time whether the user exists or not.
+        """
         clock, name = self._context.clock, user[:NAME_MAX_CHARACTERS]
         begun_at_ms, known = clock.now_ms(), self._address(address)
         accounts, is_right = self._cluster.state.accounts, False
@@ -115,7 +124,7 @@ class Logins:
         return self._is_right(self._cluster.state.accounts, login.user, password, self._address(login.address))
 
     def has_default_password(self, address: str) -> bool:
-        """True if `root` can log in with the password `root`. The question is no guess, so it is no failed login."""
+        """Return True if `root` can log in with the password `root`. This check never counts as a failed login."""
         return self._is_right(self._cluster.state.accounts, "root", "root", self._address(address))
 
     def _address(self, address: str) -> _Address:
@@ -129,7 +138,10 @@ class Logins:
                 self._waiting.release()
 
     def _secret_of(self, accounts: Accounts, name: str) -> str:
-        """Empty for an unknown user, and for the main account until its first password is in the meta log."""
+        """Return a user's stored password hash.
+
+        It is empty for an unknown user, and for the main account until its first password is in the meta log.
+        """
         if name == self._context.settings.username:
             return accounts.main_secret
         user = accounts.user(name)
@@ -140,7 +152,10 @@ class Logins:
         return b"" if user is None or name == self._context.settings.username else user.identity
 
     def _is_right(self, accounts: Accounts, name: str, password: str, address: _Address) -> bool:
-        """Check a password. Each one that this node has not seen for the user costs one hash."""
+        """Return True if the password is right.
+
+        Results are cached, so only a new pair of user and password costs a hash.
+        """
         settings, secret = self._context.settings, self._secret_of(accounts, name)
         uses_setting = name == settings.username and not secret
         if uses_setting and hmac.compare_digest(password.encode("utf-8", "surrogatepass"), settings.password.encode()):
@@ -168,7 +183,10 @@ class Logins:
         return self._context.hasher.cost_in(self._cluster.state.format)
 
     async def _renew_weak_hash(self, name: str, password: str, secret: str) -> None:
-        """Replace a hash that is cheaper than new ones. Only a login has the password that this needs."""
+        """Replace a user's stored password hash if it is weaker than new ones.
+
+        Only a login has the password that this needs.
+        """
         context, cost = self._context, self._cost()
         if cost is None or not secret or cost_of(secret).work >= cost.work:
             return

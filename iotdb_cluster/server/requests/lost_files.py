@@ -23,7 +23,10 @@ from iotdb_cluster.types.plans import TakeChangesPlan
 async def changes_in_region(
     node: NodeParts, context: QueryContext, state: MetaState, database: str, region: tuple[GroupId, tuple[Slot, ...]]
 ) -> DatabaseChanges | None:
-    """None if the group has nothing of the database. The meta log has its lost files afterwards."""
+    """Ask one data group for the changed time ranges of a database. Return None if the group has nothing of it.
+
+    Lost files that the group reports are recorded in the meta log.
+    """
     group, slots = region
     request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
     if node.groups.reading(group) is None:
@@ -39,7 +42,10 @@ async def changes_in_region(
 
 
 async def record_lost_files(node: NodeParts, context: QueryContext, databases: Sequence[str]) -> None:
-    """Afterwards, the meta state of this node has all files that these databases had lost before the call."""
+    """Record the lost data files of these databases in the meta log.
+
+    Afterwards, the meta state of this node has all files that the databases had lost before the call.
+    """
 
     async def attempt() -> None:
         state = node.cluster.ready_state()
@@ -53,14 +59,19 @@ async def record_lost_files(node: NodeParts, context: QueryContext, databases: S
 async def report_changes(
     node: NodeParts, context: QueryContext, database: str, deadline: Deadline, *, starts_recording: bool
 ) -> None:
-    """Report the changes of all data groups now, as their leaders do when a continuous query needs them.
+    """Make all data groups of a database report their changed time ranges to the meta group now.
+
+    Their leaders do the same when a continuous query needs the changes.
 
     Afterwards, the meta log has every recorded change that was acknowledged before this call.
     """
     state = node.cluster.ready_state()
 
     async def report_in(group: GroupId, slots: tuple[Slot, ...]) -> None:
-        """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
+        """Report the changes of one data group to the meta group.
+
+        Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved.
+        """
         for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
             changes = await changes_in_region(node, context, state, database, (group, slots))
             if changes is None:

@@ -1,4 +1,4 @@
-"""`addNode`, `removeNode` and `setReplicas` (docs/internals/life-cycle.md, "Node").
+"""Executes `addNode`, `removeNode` and `setReplicas` (docs/internals/life-cycle.md, "Node").
 
 The called node proposes the change to the meta log, and watches its own copy of that log for the answer. Once the
 change is in the log, it does not depend on this node.
@@ -65,7 +65,7 @@ class NodeChanges:
         self._reachability = reachability
 
     async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
-        """Add a node; returns the interface's answer, with the partition table once the node is in it."""
+        """Add a node to the cluster. Return the response code, and the partition table if the node is in it by then."""
         deadline = self._deadline()
         is_entered = is_current = False
         while True:
@@ -110,7 +110,7 @@ class NodeChanges:
                 return ASK_AGAIN, None
 
     def find_place(self, new: Introduction) -> range:
-        """The identifiers with which a new node gets the best place for its zone."""
+        """Return the range of identifiers that give a new node the best position on the ring for its zone."""
         state = self._cluster.ready_state()
         assert state.roster is not None, "a cluster with a table has a roster"
         roster, arrival = state.roster, _arrival(state, state.roster, new)
@@ -118,7 +118,7 @@ class NodeChanges:
         return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
-        """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now.
+        """Begin to remove the node at an address, and return the response code. Raises if it cannot be removed now.
 
         This only logs the intent. The control loops of the leaders then carry it out
         (docs/internals/architecture.md, "The life of a removal").
@@ -155,7 +155,10 @@ class NodeChanges:
                 return ASK_AGAIN
 
     async def _enter_removal(self, target: Node, address: str, deadline: Deadline) -> bool:
-        """False if another change is in the way. The meta log then shows whether to wait, or which code to return."""
+        """Check the disk space, and write the removal of a node to the meta log. Return False if that has to wait.
+
+        Another change is then in the way. The meta log shows whether to wait, or which code to return.
+        """
         try:
             await check_room(self._context, self._reachability, self._cluster.state, target)
             await self._enter("RemoveNode", target, remove_node_payload(target), address, deadline)
@@ -166,7 +169,7 @@ class NodeChanges:
         return True
 
     async def take_over(self) -> None:
-        """Ask once that this node, a successor, takes the place of its predecessors. Raises why that is refused.
+        """Ask the meta group once to let this new node take the place of the nodes that it replaces. Raises a refusal.
 
         If another change must end first, nothing happens, and the caller asks again later.
         """
@@ -186,7 +189,7 @@ class NodeChanges:
             log.info("takeover_waits", reason=error.message)
 
     async def set_replicas(self, count: int, address: str) -> None:
-        """Log how many members each data group should have. Raises why that can't be changed now."""
+        """Write the wanted number of members per data group to the meta log. Raises if it cannot be changed now."""
         await self._enter("SetReplicas", count, replicas_payload(count), address, self._deadline())
 
     def _deadline(self) -> Deadline:
@@ -194,7 +197,10 @@ class NodeChanges:
         return Deadline.after(self._context.clock, settings.connection_time_out_ms * 9 // 10)
 
     async def _wait(self, news: Pending[None], deadline: Deadline, retry: Deadline) -> bool:
-        """Wait for news in the meta log, or until `retry`; False if the time of the call is over."""
+        """Wait for a change of the meta state, or until `retry`.
+
+        Return False if the deadline of the call has passed.
+        """
         await pause(min(deadline, retry), news)
         return not deadline.has_passed(self._context.clock.now_ms())
 
@@ -203,7 +209,7 @@ class NodeChanges:
             await self._group_client.one(META_GROUP, plan_of(payload), deadline)
 
     async def _check(self, new: Node, deadline: Deadline) -> Introduction:
-        """Return the introduction of a node, or raise why it can't join: it must answer, and fit this cluster."""
+        """Call a new node and return its introduction. Raises if it does not respond, or does not fit this cluster."""
         context = self._context
         timeout_ms = min(deadline.left_ms(context.clock.now_ms()), context.settings.raft_call_timeout_ms * 2)
         try:
@@ -235,7 +241,9 @@ class NodeChanges:
                 )
 
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
-        """The node to remove, if several have one address: the one that is named, else one that does not answer."""
+        """Choose the node to remove among several with one address: the named one, or else one that does not respond
+        there.
+        """
         named = [node for node in nodes if node.identifier == identifier]
         if named or len(nodes) == 1:
             return (named or nodes)[0]
@@ -252,7 +260,9 @@ class NodeChanges:
 
 
 def _addition(state: MetaState, new: Introduction) -> Payload | None:
-    """The entry that adds a node. None if another identifier would give it a better place for its zone."""
+    """Return the log entry that adds a node, or None if another identifier would give it a better place
+    for its zone.
+    """
     roster, node = state.roster, new.node
     if roster is None or not supports(state.format, Feature.ZONES):
         return add_node_payload(node)
@@ -267,14 +277,20 @@ def _arrival(state: MetaState, roster: Roster, new: Introduction) -> Arrival:
 
 
 def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:
-    """The nodes that a removal may mean. A request for a node that is gone must not hit its successor."""
+    """Return the nodes at the address that a removal names, or none if the named identifier was already removed.
+
+    A request for a node that is gone must not hit its successor.
+    """
     if identifier in roster.tombstones:
         return []
     return [node for node in roster.nodes if node.meta_address == meta_address]
 
 
 def _refusal(roster: Roster, nodes: list[Node]) -> int | None:
-    """The interface's code if the removal is refused; the size of the cluster counts first."""
+    """Return the response code that refuses a removal, or None.
+
+    A cluster that is too small goes before an unknown node.
+    """
     if any(roster.is_joining(node.identifier) or node.identifier in roster.leaving for node in nodes):
         return None
     if len(roster.staying) <= roster.table.replica_num:

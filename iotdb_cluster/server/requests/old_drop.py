@@ -1,4 +1,4 @@
-"""DROP DATABASE in a cluster that does not have format 5 yet, and all that makes up for its missing generations.
+"""Executes DROP DATABASE in a cluster before format 5, whose databases have no generation numbers yet.
 
 Its plans name a database only by its path, and it deletes in several steps. So a call that is under way can still hit
 the next database of that name, and a DROP that is cut short leaves a part. The functions here only narrow these gaps.
@@ -60,14 +60,14 @@ async def _delete_content(cluster: ClusterView, group_client: GroupClient, path:
 
 
 async def has_leftover(cluster: ClusterView, group_client: GroupClient, path: str, deadline: Deadline) -> bool:
-    """True if the group of a name has data that an unfinished DROP has missed."""
+    """Return True if the data group for a database name still has data that an unfinished DROP has left behind."""
     # Round -1 has no effect. The plan only tests whether the group still has the database.
     question = RegionPlan(path, None, encode_plan(TakeChangesPlan(path, -1)))
     return None in await to_regions(cluster, group_client, [question], deadline, StorageGroupUnknown)
 
 
 class CreationIndexes:
-    """Remembers which meta entries created the databases, so that a backup notices one that was created again.
+    """Remembers which meta log entry created each database, so that a backup notices one that was created again.
 
     It is kept in memory only, and lacks the databases that came in a snapshot. Use it only in a turn.
     """
@@ -76,7 +76,7 @@ class CreationIndexes:
         self.by_path: Mapping[str, LogIndex] = {}
 
     def follow(self, before: MetaState, after: MetaState) -> None:
-        """The state has changed, by an entry or a snapshot."""
+        """Update the indexes after the meta state has changed, by an entry or a snapshot."""
         if after.databases is before.databases:
             return
         kept = {path: self.by_path[path] for path in after.databases if path in self.by_path}

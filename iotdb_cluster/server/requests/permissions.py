@@ -46,7 +46,7 @@ _NEEDED = {
     account_sql.RevokeRole: "REVOKE_USER_ROLE",
 }
 _OPEN = sql.SetTimeZone | sql.SetConsistencyLevel | sql.NoEffect | sql.NotSupported
-"""Every user may run these statements, because they change nothing outside the session."""
+"""The statements that every user may run, because they change nothing outside the session."""
 _CHECKED_ELSEWHERE = (
     sql.StatementSequence  # `UpdateExecutor` checks each part.
     | ContinuousQueryChange  # `ContinuousQueryChanges.carry_out`
@@ -55,9 +55,9 @@ _CHECKED_ELSEWHERE = (
     | sql.DropJob  # `drop_job`
     | sql.KillQueries  # `RunningQueries.kill`
 )
-"""The rights for these statements depend on what they find, such as the owner of a job. Their executors check them."""
+"""The statements whose executors check the privileges. These depend on what they find, such as the owner of a job."""
 _REFUSED = "No permissions for this operation, please add privilege"
-"""How Apache IoTDB begins such a refusal."""
+"""The words with which Apache IoTDB begins the error for a missing privilege."""
 _MOST_SHOWN = 20
 """The largest number of paths in a refusal."""
 
@@ -67,7 +67,7 @@ class NotPermitted(RequestError):
 
 
 class Permissions:
-    """The privileges of a session's user, by the meta log as this node has applied it."""
+    """Checks the privileges of a session's user, according to the meta log as far as this node has applied it."""
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
@@ -105,7 +105,10 @@ class Permissions:
         return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]{remedy}")
 
     def _grant_for_writes(self, lacking: Sequence[str]) -> str:
-        """The end of a refusal: the grant that allows a write. WRITE_DATA would also let a collector delete."""
+        """Return the end of an error message: the GRANT that would allow a refused write.
+
+        It does not suggest WRITE_DATA, which would also let a collector delete.
+        """
         path = lacking[0] if len(lacking) == 1 else split_series(lacking[0])[0]
         nodes = nodes_of(lacking[0])
         reason = ""
@@ -117,7 +120,7 @@ class Permissions:
         return f". {reason}To allow only writing, run {grant}"
 
     def _checked_accounts(self) -> Accounts:
-        """Raises `NotLoggedIn` if the user was dropped while the call was waiting."""
+        """Return the current accounts. Raises `NotLoggedIn` if the user was dropped while the call was waiting."""
         accounts = self._node.cluster.state.accounts
         if not self._login.is_valid(accounts):
             raise NotLoggedIn(f"the user {self._user} was dropped")
@@ -133,14 +136,17 @@ class Permissions:
         return lambda path: any(is_prefix(place, path) for place in places)
 
     def visible(self, privileges: Sequence[str] = (READ_SCHEMA,)) -> Callable[[str], bool] | None:
-        """Return a function that tells whether the user sees a path: one with a grant, or above one. None: all."""
+        """Return a function that tells whether the user may see a path, or None if the user sees all paths.
+
+        A path is visible if it lies at, below or above a path on which the user has one of the `privileges`.
+        """
         if self.is_unlimited or not self._node.context.settings.require_read_schema:
             return None
         places = {place for each in privileges for place in self._checked_accounts().places(self._user, each)}
         return lambda path: any(is_prefix(place, path) or is_prefix(path, place) for place in places)
 
     def may_write_in(self, database: str) -> bool:
-        """True if the user may write to any path of a database."""
+        """Return True if the user may write to at least one path of a database."""
         if self.is_unlimited:
             return True
         return any(is_prefix(place, database) or is_prefix(database, place) for place in self.places(INSERT_TIMESERIES))
@@ -260,7 +266,7 @@ class Permissions:
 
 
 def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
-    """The rows whose values all belong to series that the user may write. The others are refused."""
+    """Return the request with only the rows whose series the user may write. The others are added to its refusals."""
     if permissions.is_unlimited:
         return rows
     granted = permissions.places(INSERT_TIMESERIES)

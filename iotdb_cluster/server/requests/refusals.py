@@ -31,7 +31,7 @@ _COLUMNS = (
 
 
 def record_refusals(node: NodeParts, session: Session, errors: Iterable[RequestError | None]) -> None:
-    """Record one request with the errors of its rows or statements."""
+    """Record the errors of one request's rows or statements for SHOW REFUSED WRITES."""
     causes = dict.fromkeys(error.message for error in errors if error is not None and is_listed(error))
     record_causes(node, session, session.login.address, list(islice(causes, CAUSES_OF_REQUEST_MAX_COUNT)))
 
@@ -53,7 +53,7 @@ def record_failed_login(node: NodeParts, name: str, address: str) -> None:
 
 
 async def show_refused_writes(node: NodeParts, session: Session) -> Answer:
-    """The entries of all nodes, newest first. A warning names the nodes that are missing."""
+    """Execute SHOW REFUSED WRITES: list the entries of all nodes, newest first. A warning names missing nodes."""
     writer = None if _sees_all(Permissions(node, session)) else _writer_of(session)
     state = node.cluster.ready_state()
     may_ask_others = supports(state.format, Feature.REFUSED_WRITES)
@@ -89,7 +89,10 @@ def _writer_of(session: Session) -> Writer:
 
 
 def _sees_all(permissions: Permissions) -> bool:
-    """A cause may name any series and quote its values, so MAINTAIN alone is not enough."""
+    """Return True if the user may see the refused writes of all users.
+
+    A cause may name any series and quote its values, so MAINTAIN alone is not enough.
+    """
     if permissions.is_unlimited:
         return True
     return all(permissions.on_paths(privilege)(ROOT) for privilege in (MAINTAIN, READ_TIMESERIES))

@@ -1,4 +1,4 @@
-"""Brings plans that concern a whole database to all data groups that have a part of it."""
+"""Sends plans that concern a whole database to all data groups that store a part (a region) of it."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
@@ -21,7 +21,9 @@ _PLANS_AT_ONCE = 1_000
 
 
 class RegionPlan(NamedTuple):
-    """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given.
+    """An encoded change for the data groups of one database.
+
+    If the database is spread, `device` or `slots` can limit the change to that device's bucket or to these slots.
 
     `generation` is None for a path that the meta log does not know as a database.
     """
@@ -57,14 +59,15 @@ async def to_regions(
     *,
     if_dropped: Callable[[RegionPlan, MetaState], Iterable[RegionPlan]] = lambda region_plan, state: (),
 ) -> list[RequestError | None]:
-    """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part.
+    """Send plans to the data groups of their databases, group by group, so that each slot gets each plan once.
 
-    If a database turns out to be dropped, the result of `if_dropped` takes the place of what is left of its errand.
+    The result has None or a `no_match` error for each part that was sent. Other errors are raised. If a database turns
+    out to be dropped, the plans that `if_dropped` returns replace the unsent parts of its plan.
     """
     left, done = list(region_plans), list[RequestError | None]()
 
     async def attempt() -> None:
-        """Send what is left. Raises `SlotMoving` if nothing of a group was taken."""
+        """Send the remaining plans. Raises `SlotMoving` if a group has accepted none of its plans."""
         nonlocal left
         while left:
             state = cluster.ready_state()
@@ -97,7 +100,10 @@ async def to_regions(
 async def to_database(
     cluster: ClusterView, group_client: GroupClient, state: MetaState, database: str, plan: Plan, deadline: Deadline
 ) -> bool:
-    """Bring a plan to all data groups of the database that `state` has. False if one of them has nothing of it yet."""
+    """Send a plan to all data groups of a database. Return False if one of them has nothing of the database yet.
+
+    The plan is for the generation of the database that `state` has.
+    """
     region_plan = RegionPlan(database, state.generation_of(database), encode_plan(plan))
     return not any(await to_regions(cluster, group_client, [region_plan], deadline, StorageGroupUnknown))
 
@@ -105,7 +111,7 @@ async def to_database(
 async def send_expiry(
     cluster: ClusterView, group_client: GroupClient, state: MetaState, plan: ExpirePlan, deadline: Deadline
 ) -> None:
-    """Bring an expiry to all data groups of its database. `state` has the times to live from which it was planned."""
+    """Send an expiry plan to all data groups of its database. `state` has the TTLs from which it was planned."""
     database = plan.path
     if await to_database(cluster, group_client, state, database, plan, deadline) or not has_ttl(state, database):
         return

@@ -1,4 +1,4 @@
-"""Refuses the removal of a living node whose data plainly does not fit on the other disks."""
+"""Refuses the removal of a running node whose data clearly does not fit on the disks of the other nodes."""
 
 from math import ceil
 
@@ -14,15 +14,17 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, address_text
 
 CERTAIN_SHARE = 0.9
-"""The sizes in the meta log may be a tenth too high."""
+"""The share of the estimated disk space that is certainly needed. The sizes in the meta log may be a tenth too high."""
 
 
 async def check_room(
     context: Context, reachability: Reachability, state: MetaState, removed: Node, after_takeover: Roster | None = None
 ) -> None:
-    """Raise `DiskNearlyFull` if a node would take no writes any more, or `ChangeRunning` if that is not certain yet.
+    """Check that the other nodes have enough disk space for the data of a node that is to be removed.
 
-    A dead node passes. Its groups lack a replica, and each one that fits is a gain.
+    Raises `DiskNearlyFull` if one of them would accept no more writes, or `ChangeRunning` if that is not certain yet.
+    The removal of a dead node always passes: its groups lack a replica, and each new one that fits is a gain.
+
     If a successor replaces the node, `after_takeover` is the roster in which that successor has its place.
     """
     roster = state.roster
@@ -45,7 +47,10 @@ async def check_room(
 def _missing_mb(
     context: Context, reachability: Reachability, state: MetaState, roster: Roster, removed: Node
 ) -> dict[Node, int]:
-    """A node that has not told its free disk lately is left out. All are taken to have this node's reserve."""
+    """Return how many megabytes each node lacks for the data that it would get through a removal.
+
+    A node that has not reported its free space lately is left out. All are assumed to have this node's disk reserve.
+    """
     has_links = supports(state.format, Feature.OWN_INSTALLS)
     needed = bytes_needed(roster, state.placement, state.moves, removed.identifier, has_links=has_links)
     spare = reachability.spare_bytes(needed, context.clock.now_ms())

@@ -33,7 +33,7 @@ from iotdb_cluster.types.schema import ALIAS, Measurement
 async def create_copies(
     node: NodeParts, database: str, plans: Sequence[CreateSeriesPlan], deadline: Deadline
 ) -> list[str]:
-    """Create the series whose path is free. Returns those that are created without their alias."""
+    """Create the series that do not exist yet. Return the paths of those that lose their alias, because it is taken."""
     query = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG, UTC, node.precision)
     plans, without_alias = await _without_taken_aliases(plans, CatalogReader(node, query))
     send = partial(send_by_region, node, database, list(map(encode_plan, plans)), deadline, allows_twins=False)
@@ -44,7 +44,10 @@ async def create_copies(
 async def send_by_region(
     node: NodeParts, database: str, plans: Sequence[bytes], deadline: Deadline, *, allows_twins: bool
 ) -> None:
-    """With `allows_twins`, a series and a device of a spread database may get the same path in one group."""
+    """Divide plans with series or rows among the data groups of their devices, and send them.
+
+    With `allows_twins`, a series and a device of a spread database may get the same path in one group.
+    """
     state, table = node.cluster.ready_state(), node.cluster.ready_table()
     is_copy = allows_twins and table.slot_map.is_spread(database)
     parts = _by_region(table, database, state.named_generation(database), plans, is_copy=is_copy)
@@ -60,7 +63,7 @@ async def send_by_region(
 async def _without_taken_aliases(
     plans: Sequence[CreateSeriesPlan], catalog: CatalogReader
 ) -> tuple[list[CreateSeriesPlan], list[str]]:
-    """Remove the aliases that mean other series by now. Also returns the paths of the series that have lost one."""
+    """Return the plans without the aliases that other series have by now, and the paths of the series that lost one."""
     alias_paths = {
         paths.series_path(device, new.name): paths.series_path(device, paths.node_of(value))
         for plan in plans

@@ -14,9 +14,9 @@ from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 SESSIONS_MAX_COUNT = 100_000
-"""Maximum number on a node. It limits the memory that clients can use by many logins without a logout."""
+"""The most sessions on a node. It limits the memory that clients can use by many logins without a logout."""
 SESSION_ID_MAX = (1 << 63) - 1
-"""The interface has signed numbers of 64 bits for them."""
+"""The largest session id. The Thrift interface has signed 64-bit integers for them."""
 CHECKED_SERIES_MAX_COUNT = 10_000
 
 
@@ -31,7 +31,7 @@ class Login(NamedTuple):
 
     user: str
     identity: bytes
-    """Differs for a later user of the same name. Empty for the main account, which cannot be dropped."""
+    """A value that distinguishes the user from a later one of the same name. Empty for the main account."""
     address: str
 
     def is_valid(self, accounts: Accounts) -> bool:
@@ -39,35 +39,38 @@ class Login(NamedTuple):
 
 
 class Caller(Protocol):
-    """The connection of a call."""
+    """The client connection on which a call has arrived."""
 
     name: str
     """The address and the port of the client."""
     reads_progress_notes: bool
 
     def add_close_callback(self, callback: Callable[[Any], None]) -> None:
-        """Call back when it ends."""
+        """Register a function to be called when the connection ends."""
 
     def has_hung_up(self) -> bool:
-        """True if the client has closed it."""
+        """Return True if the client has closed the connection."""
 
 
 @dataclass(slots=True)
 class Session:
-    """One login. Several connections may use it."""
+    """The state of one login to the client port. Several connections may use it."""
 
     id: int
     login: Login
     time_zone: str
     rules: Rules = PLAIN_2020
-    """The dialect of its statements and their answers."""
+    """The SQL dialect of the session's statements and results."""
     protocol: ClientProtocol = ClientProtocol.V2020
-    """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
+    """The client's protocol.
+
+    Sessions of the 2020 protocol end after a long idle time, and others with their connection.
+    """
     last_used_ms: int = 0
     follows_redirects: bool = True
     """False if the client must not be redirected to the leaders of its devices."""
     is_before_0_8: bool = False
-    """True unless the client is ours, and of release 0.8.0 or later. Only those ask for progress notes."""
+    """True unless the client is our own, of release 0.8.0 or later. Only such clients ask for progress notes."""
     reports_refusals: bool = False
     """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
     consistency: str | None = None
@@ -75,10 +78,13 @@ class Session:
     is_abandoned: Callable[[], bool] = lambda: False
     """True if the client has closed the connection with which the session ends."""
     password: str = field(default="", repr=False)
-    """That of the login, or the one that this session has set since. Hashes cannot tell whether it still holds,
-    because a login may renew the hash of an unchanged password."""
+    """The password of the login, or the one that this session has set since.
+
+    The stored hash cannot tell whether the password has changed, because a login may renew the hash of an unchanged
+    password.
+    """
     has_current_password: Callable[[], bool] = lambda: True
-    """False if `password` is no longer that of the user."""
+    """A function that returns False if `password` is no longer the user's password."""
     checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
     """The series that an INSERT has looked up for a warning about their type."""
 
@@ -107,7 +113,7 @@ class Sessions:
     def open(
         self, caller: Caller, login: Login, rules: Rules = PLAIN_2020, protocol: ClientProtocol = ClientProtocol.V2020
     ) -> Session:
-        """Raises `Busy` when there are too many sessions."""
+        """Open a session for a login on a connection. Raises `Busy` if there are too many sessions."""
         now_ms = self._clock.now_ms()
         self._expire(now_ms)
         if len(self._sessions) >= SESSIONS_MAX_COUNT:
@@ -120,7 +126,7 @@ class Sessions:
         return session
 
     def find(self, session_id: int) -> Session:
-        """The open session; raises `NotLoggedIn`."""
+        """Return the open session of the 2020 protocol with this id, and mark it as used. Raises `NotLoggedIn`."""
         now_ms = self._clock.now_ms()
         session = self._sessions.get(session_id)
         # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
@@ -146,7 +152,7 @@ class Sessions:
         return session
 
     def check(self, session: Session) -> None:
-        """End the session of a dropped user, and raise `NotLoggedIn`."""
+        """If the session's user was dropped, end the session and raise `NotLoggedIn`."""
         if not session.login.is_valid(self._accounts()):
             self.close(session.id)
             raise NotLoggedIn(f"the session has ended, because the user {session.user} was dropped")
@@ -169,7 +175,7 @@ class Sessions:
                 self._end(each.id)
 
     def _end(self, session_id: int) -> bool:
-        """False if there is no such session."""
+        """End a session and call `on_end`. Return False if there is no such session."""
         if self._sessions.pop(session_id, None) is None:
             return False
         self.on_end(session_id)

@@ -14,7 +14,7 @@ from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
 
 
 async def visible_tag_keys(node: NodeParts, session: Session, path: str) -> list[PathKeys]:
-    """The lists of keys at and below a path. A list is left out unless the user sees a device that has these keys."""
+    """Return the lists of tag keys at and below a path, but only those of which the user may see a device."""
     known = node.cluster.ready_state().tag_keys.below(path)
     permissions = Permissions(node, session)
     if permissions.visible() is None:

@@ -21,7 +21,7 @@ from iotdb_cluster.types.plans import SetTtlPlan
 
 
 class TtlChanges:
-    """Thread-safe."""
+    """Sets and removes TTLs, and deletes the points that have expired by them. Any thread may call it."""
 
     def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
         self._context = context
@@ -74,13 +74,19 @@ class TtlChanges:
                 await send_expiry(self._cluster, self._group_client, state, plan, deadline)
 
     async def log(self, plan: SetTtlPlan, deadline: Deadline) -> None:
-        """Like `set`, for a plan that a peer has made. The points expire with the next regular check."""
+        """Log a TTL change that a peer has sent as a plan.
+
+        Unlike with `set`, the points expire at the next regular check.
+        """
         await self._cluster.catch_up(deadline)
         await self._guard_databases(plan.path, deadline)
         await self._group_client.one(META_GROUP, _ttl_plan(self._cluster.ready_state(), plan), deadline)
 
     async def _guard_databases(self, rule: str, deadline: Deadline) -> list[str]:
-        """Before a time to live changes, guard those of its databases that continuous queries read. Returns them."""
+        """Make expiry wait for queries and pipes in those databases of a TTL rule that need it, and return them.
+
+        Call this before the TTL changes.
+        """
         state = self._cluster.ready_state()
         guarded = [database for database in databases_of_rule(state, rule) if needs_guard(state, database)]
         for database in guarded:
@@ -95,5 +101,8 @@ def databases_of_rule(state: MetaState, rule: str) -> list[str]:
 
 
 def _ttl_plan(state: MetaState, plan: SetTtlPlan) -> bytes:
-    """It names the generation, because a late one would delete the points of the next database of that name."""
+    """Encode a TTL change together with the generation of its database.
+
+    Without the generation, a late plan would delete the points of the next database of that name.
+    """
     return of_generations(state.named_generation(plan.path), encode_plan(plan))

@@ -30,7 +30,7 @@ from iotdb_cluster.types.widening import may_round
 
 _NAMES_OF_SCAN = 64
 _PLANS_AT_ONCE = 100
-"""Writers wait while a group applies these plans. Each request also gets a deadline of its own."""
+"""The most plans per request. Writers wait while a group applies them, and each request gets its own deadline."""
 
 
 class TypeChange(NamedTuple):
@@ -40,14 +40,14 @@ class TypeChange(NamedTuple):
 
 
 class RoundedPoint(NamedTuple):
-    """A stored integer that DOUBLE cannot hold."""
+    """A stored point whose integer value DOUBLE cannot hold exactly."""
 
     time: int
     value: int
 
 
 class Widening:
-    """One attempt to widen some series. The caller has checked the types and the privileges."""
+    """One attempt to give some series a wider data type. The caller has checked the types and the privileges."""
 
     def __init__(self, node: NodeParts, changes: Sequence[TypeChange]) -> None:
         self._node = node
@@ -55,12 +55,16 @@ class Widening:
         self._watched = [change for change in changes if may_round(change.old, change.new)]
         self._token = f"{node.context.draw(0, (1 << 63) - 1):x}"
         self._state = node.cluster.ready_state()
-        """It has the generations of the databases. A database that is created again later is not meant."""
+        """The meta state at the start.
+
+        Its generations keep the change away from a database that is created again later.
+        """
 
     async def run(self, *, skips_rounded: bool) -> Mapping[str, RoundedPoint]:
-        """Returns the series that would be rounded. If there are any, the others are widened only with `skips_rounded`.
+        """Widen the series, and return those that were not widened because DOUBLE would round one of their integers.
 
-        Raises `ChangeRunning` if a series was changed meanwhile, or got such an integer. The others are widened then.
+        If there are any, the others are widened only with `skips_rounded`. Raises `ChangeRunning` if a series was
+        changed meanwhile, or got such an integer. The others are widened then.
         """
         await self._node.cluster.catch_up(self._node.context.write_deadline())
         self._node.cluster.ready_state().require(Feature.WIDENED_SERIES)
@@ -105,7 +109,10 @@ class Widening:
         return RegionPlan(database, self._state.generation_of(database), plan, split_series(change.path)[0])
 
     async def _rounded_points(self) -> dict[str, RoundedPoint]:
-        """A strong read after the watches sees each point that came before them. Statistics rule out most files."""
+        """Find, for each watched series, a stored integer that DOUBLE would round.
+
+        This strong read sees every point that was written before the watches began. Statistics rule out most files.
+        """
         node = self._node
         context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
         finder = CatalogReader(node, context).finder
@@ -122,7 +129,7 @@ class Widening:
 
 
 def _scanned_together(paths: Sequence[str]) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
-    """Divide series into groups in which each of some devices has each of some measurements."""
+    """Divide series into pairs of devices and measurements, in which every device has every measurement."""
     devices_of: dict[str, list[str]] = {}
     for device, name in sorted(map(split_series, paths)):
         devices_of.setdefault(name, []).append(device)
@@ -141,7 +148,9 @@ def _scan_of_large_integers(devices: Sequence[str], names: Sequence[str]) -> Dev
 
 
 def _first_rounded(page: DevicePage) -> Iterator[tuple[int, str, RoundedPoint]]:
-    """For each series of a page that has such a point: the position of its device, its name, and the first one."""
+    """Yield the device position, the name and the first point that DOUBLE would round, for each such
+    series of a page.
+    """
     ends = page.counts.cumsum(dtype=ENDS)
     for (name, data_type), column in page.columns.items():
         if data_type is DataType.INT64:

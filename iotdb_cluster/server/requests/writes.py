@@ -1,4 +1,4 @@
-"""Brings rows, series and deletes to the groups that own them."""
+"""Sends rows, new series and deletes to the data groups that own them."""
 
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
@@ -42,7 +42,7 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 _Delete = DeletePlan | DeleteTimeseriesPlan
 
 Target = str | NamedSeries
-"""What a delete is for: a pattern of the 2020 interface, or from format 9 on the pattern of a statement."""
+"""The series that a delete concerns: a pattern of the 2020 interface, or from format 9 on that of a statement."""
 
 Series = Container[str]
 """The patterns that mean one series each. In a spread database, other devices may lie below such a path."""
@@ -54,7 +54,7 @@ _NAMED_KINDS = frozenset({PlanKind.DELETE_NAMED, PlanKind.DELETE_NAMED_TIMESERIE
 
 
 class Writes:
-    """Takes a plan on any node and brings it to the group that owns its target. Thread-safe."""
+    """Executes writes and deletes on any node, by sending them to the groups that own their paths. Thread-safe."""
 
     def __init__(
         self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
@@ -70,14 +70,17 @@ class Writes:
 
     @cached_property
     def plain(self) -> "Writes":
-        """For plain clients of 2020. They may look for a database in the slot of its name, so theirs are not spread."""
+        """The variant for plain clients of IoTDB 0.10, which does not spread new databases by default.
+
+        Such clients may look for a database in the slot of its name.
+        """
         return Writes(self._context, self._cluster, self._group_client, spreads=False)
 
     def of(self, session: Session) -> "Writes":
         return self.plain if session.rules.is_strict else self
 
     async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
-        """Carry out one plan, whose target is `path`; returns when it is applied, or raises why not.
+        """Execute one encoded plan for the given path. Return when it is applied, or raise the error that refuses it.
 
         A plan that sets a time to live belongs to `TtlChanges` instead.
         """
@@ -131,11 +134,14 @@ class Writes:
         await self._delete(plans, deadline, series)
 
     async def delete_series(self, patterns: Sequence[Target], deadline: Deadline, series: Series = ()) -> None:
-        """Delete the series that the patterns match, with their points; as `delete_points`."""
+        """Delete the series that the patterns match, with their points.
+
+        Patterns without a match count as in `delete_points`.
+        """
         await self._delete([DeleteTimeseriesPlan(path, named) for path, named in _checked(patterns)], deadline, series)
 
     async def _delete(self, plans: Sequence[_Delete], deadline: Deadline, series: Series = ()) -> None:
-        """Bring plans over patterns to every group with a database that can hold a match."""
+        """Send delete plans to every data group with a database in which their patterns can match."""
         if any(self._cluster.ready_state().database_of(plan.path) is None for plan in plans):
             # It can meet several databases, and this node may not have heard yet of one that was written to.
             await self._cluster.catch_up(deadline)
@@ -152,7 +158,10 @@ class Writes:
         await self._to_regions(starts, deadline, StorageGroupUnknown)
 
         def narrow_again(region_plan: RegionPlan, newer: MetaState) -> Iterator[RegionPlan]:
-            """The databases of this node may have been out of date before the request came."""
+            """Plan a delete again for the databases of a newer state.
+
+            This node's list of databases may have been outdated.
+            """
             return _narrowed(cast(_Delete, decode_plan(region_plan.plan)), newer, series)
 
         outcomes = await self._to_regions(region_plans, deadline, PathNotFound, if_dropped=narrow_again)
@@ -162,7 +171,7 @@ class Writes:
 
 
 def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:
-    """The plan of one row of a device, whose path has the stored form; raises `RequestError` for what can be no row."""
+    """Build the insert plan for one row, or raise `RequestError` if the row is invalid. `device` is in stored form."""
     paths.check_device(device)
     if len(measurements) != len(values):
         raise MalformedInput(f"{len(measurements)} measurements and {len(values)} values")
@@ -172,7 +181,7 @@ def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequen
 
 
 def _checked(targets: Sequence[Target]) -> Sequence[tuple[str, NamedSeries | None]]:
-    """The path and the named series of the plan for each target."""
+    """Validate the targets of a delete, and return the path and the named series for the plan of each."""
     found = [(target, None) if isinstance(target, str) else (_path_for(target), target) for target in targets]
     for path, _ in found:
         paths.check_pattern(path)
@@ -190,7 +199,7 @@ def _path_for(named: NamedSeries) -> str:
 
 
 def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[RegionPlan]:
-    """A delete for each database that can hold a match, so that each data group can repeat its own part."""
+    """Yield a delete plan for each database that can hold a match, so that each data group can repeat its own part."""
     pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
     meant = plan.path if plan.named is None else plan.named.pattern
     device = paths.split_series(meant)[0] if meant in series else None

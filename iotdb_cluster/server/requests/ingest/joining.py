@@ -22,25 +22,29 @@ from iotdb_cluster.storage.columns.block_rows import kind_of
 from iotdb_cluster.types.identity import GroupId
 
 HOLD_MAX_MS = 250
-"""A batch waits at most so long for the one before it. That one may be stuck in a request to a dead node."""
+"""The longest time that a batch waits for the one before it, which may be stuck in a request to a dead node."""
 
 CALLERS_WAIT_MAX_MS = 100
-"""Longest wait for callers that were just answered. Only an overloaded cluster reaches it: see `ExpectedCallers`."""
+"""The longest wait for callers that were just answered to send again. Only overload reaches it: see `ExpectedCallers`.
+"""
 
 DEADLINES_APART_MS = HOLD_MAX_MS
-"""A batch ends at the earliest deadline of its requests. No request loses more time than this."""
+"""The most by which the deadlines in a batch may differ. A batch ends at the earliest, so no request loses more."""
 
 BATCH_MAX_BYTES = 2 * 1024 * 1024
-"""Larger batches would save no more time."""
+"""The size limit of a batch. Larger batches would save no more time."""
 
 SMALL_BLOCK_BYTES = 16 * 1024
-"""For a single data group, only blocks up to this size are joined. Copying larger ones costs more than it saves."""
+"""The largest block that is joined with others if it goes to one data group. Copying more costs more than it saves."""
 
 _IDLE_QUEUES_MAX = 1_024
 
 
 class _Destination(NamedTuple):
-    """Only requests for the same groups are joined. So no request waits for a group that it does not need."""
+    """The database and the data groups that a request writes to.
+
+    Only requests with the same destination are joined, so none waits for a group that it does not need.
+    """
 
     database: str
     groups: frozenset[GroupId]
@@ -48,16 +52,17 @@ class _Destination(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class _Batch:
-    """Requests that are sent together. The first one is that of the sender."""
+    """Write requests that are sent together. The caller of the first request sends the batch."""
 
     requests: list[RowBlocks]
     size_bytes: int
     deadline: Deadline
-    """The earliest one. A request that has timed out must not be routed again, because a DROP may have followed."""
+    """The earliest deadline of the requests. One that has timed out must not be routed again: a DROP may have followed.
+    """
     latest_deadline: Deadline
     send_by_ms: int
     progress: RequestProgress = field(default_factory=RequestProgress.current)
-    """That of the sender. The other requests advance with it."""
+    """The progress of the request whose caller sends the batch. The other requests advance with it."""
     answers: Pending[list[Refused]] = field(default_factory=Pending)
     changed: Pending[None] = field(default_factory=Pending)
     """Wakes up the sender while it waits."""
@@ -84,7 +89,7 @@ class _Queue:
     expected: ExpectedCallers = field(default_factory=ExpectedCallers)
 
     def wait_until_ms(self, batch: _Batch, now_ms: int) -> int | None:
-        """Until when a batch waits for more requests, or None if it is sent now."""
+        """Return the time until which a batch waits for more requests, or None if it is sent now."""
         if batch is not self.open or now_ms >= batch.send_by_ms:
             return None
         if self.in_flight is not None:
@@ -95,7 +100,9 @@ class _Queue:
 
 
 class RequestJoiner:
-    """Thread-safe. A request waits only while another one is in flight, or just after several were answered.
+    """Joins concurrent write requests for the same data groups into batches. Any thread may call it.
+
+    A request waits only while another one is in flight, or just after several were answered.
 
     It keeps two invariants (docs/internals/writes.md, "Joined requests"):
 
@@ -121,7 +128,10 @@ class RequestJoiner:
         self._queues: dict[_Destination, _Queue] = {}
 
     async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
-        """Like `Router.insert`. Do not use it inside `gather`: other requests may depend on this caller."""
+        """Write the rows of a request, possibly together with others, and return their errors as `Router.insert` does.
+
+        Do not use it inside `gather`, because other requests may depend on this caller.
+        """
         destination = self._destination_of(rows)
         if destination is None:
             return await self._insert(rows, deadline)
@@ -164,7 +174,7 @@ class RequestJoiner:
         batch.answers.resolve(answers)
 
     async def _wait_until_due(self, queue: _Queue, batch: _Batch) -> None:
-        """Afterwards, the batch takes no more requests."""
+        """Wait until a batch should be sent. Afterwards, the batch accepts no more requests."""
         while True:
             with self._guard:
                 until_ms = queue.wait_until_ms(batch, self._clock.now_ms())

@@ -29,13 +29,13 @@ from iotdb_cluster.types.write_rules import EXACT_TEXT_WRITES, V2020_WRITES, Wri
 
 Positions = NDArray[np.int64]
 Refusals = list[tuple[RequestError, Sequence[int]]]
-"""Why rows were not written, and their positions."""
+"""A list of errors, each with the positions of the rows that it has refused."""
 Refused = dict[int, RequestError]
 """Why rows were not written, by their position in the request."""
 
 
 class RowColumn(NamedTuple):
-    """A measurement of a row, as `BlockColumn` has it."""
+    """The name, type and properties of one measurement in a row, like a `BlockColumn` without values."""
 
     name: str
     data_type: DataType | None = None
@@ -43,7 +43,10 @@ class RowColumn(NamedTuple):
 
 
 RowKind = Sequence[RowColumn] | RequestError
-"""The columns of rows in the order of their values, or what refuses them. Rows without columns are left out."""
+"""The columns of some rows in the order of their values, or the error that refuses them.
+
+Rows without columns are skipped.
+"""
 
 
 @value
@@ -56,22 +59,27 @@ class PlacedBlock:
     """The block plan in which a client sent just this block. Copying it is faster than encoding the block again."""
 
     def rows_of_devices(self, low: int, high: int) -> tuple[Positions, Ends]:
-        """The positions in the request of the rows of the devices `low` to `high`, and how many each device has."""
+        """Return the request positions of the rows of the block's devices `low` to `high` (exclusive), and their row
+        counts.
+        """
         ends = np.frombuffer(self.block.row_ends, ENDS)
         return self.rows[ends[low - 1] if low else 0 : ends[high - 1]], counts_of(ends[:high])[low:]
 
     def as_tables(self) -> "list[PlacedBlock]":
-        """The same rows without a sparse block."""
+        """Return the same rows as table blocks: a sparse block is converted, and any other is returned as it is."""
         if not self.block.is_sparse:
             return [self]
         return [PlacedBlock(block, self.rows[rows]) for block, rows in as_tables(self.block)]
 
     def of_devices(self, places: Sequence[int]) -> "PlacedBlock":
-        """The rows of the devices at some ascending places."""
+        """Return a block with only the rows of the devices at these ascending positions."""
         return self.divided([np.array(places, np.intp)])[0]
 
     def divided(self, shares: Sequence[Positions]) -> "list[PlacedBlock]":
-        """A block for each share. A share has the ascending positions of some devices, and no two have the same."""
+        """Split the block into one block per share.
+
+        A share lists ascending positions of devices, and shares do not overlap.
+        """
         if len(shares) == 1 and len(shares[0]) == len(self.block.devices):
             return [self]
         return [PlacedBlock(block, self.rows[rows]) for block, rows in divided_by_device(self.block, shares)]
@@ -79,9 +87,9 @@ class PlacedBlock:
 
 @value
 class RowBlocks:
-    """The valid rows of a request as blocks, and the errors of rejected rows.
+    """The valid rows of a write request as blocks, and the errors of its rejected rows.
 
-    The rows of a device are in their order, from block to block.
+    The rows of a device keep their order, within a block and from block to block.
     """
 
     count: int
@@ -106,7 +114,7 @@ def merged(blocks: Sequence[PlacedBlock]) -> PlacedBlock:
 
 
 class _ReceivedValues(NamedTuple):
-    """A `ValueSource` in which value i stands in `data` from `starts[i]` on, as on the wire."""
+    """A `ValueSource` over received bytes: value i begins at `starts[i]` in `data`, and is encoded as on the wire."""
 
     data: NDArray[np.uint8]
     starts: Positions
@@ -125,7 +133,7 @@ class _ReceivedValues(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RowLayout:
-    """Where each value of a request belongs."""
+    """The arrangement of a write request's rows in blocks, which says where each value belongs."""
 
     blocks: Sequence[BlockLayout]
     refusals: Refusals
@@ -136,13 +144,13 @@ class RowLayout:
         return sum([block.size_bytes for block in self.blocks])
 
     def filled(self, times: Times, data: NDArray[np.uint8], starts: Positions, lengths: Positions) -> RowBlocks:
-        """The rows with these times and values: value i stands in `data` from `starts[i]` on."""
+        """Build the blocks from the rows' timestamps and values. Value i begins at `starts[i]` in `data`."""
         values = _ReceivedValues(data, starts, lengths)
         blocks = [PlacedBlock(each.filled(times, values, self.rules), each.rows) for each in self.blocks]
         return RowBlocks(len(times), blocks, self.refusals)
 
     def filled_with(self, times: Sequence[int], values: Sequence[bytes]) -> RowBlocks:
-        """The same for a list of the values of all rows."""
+        """Build the blocks as `filled` does, from one list with the encoded values of all rows."""
         lengths = np.fromiter(map(len, values), np.int64, len(values))
         data = np.frombuffer(b"".join(values), np.uint8)
         return self.filled(np.array(times, TIME), data, np.cumsum(lengths) - lengths, lengths)
@@ -154,7 +162,7 @@ class RowNames:
 
     devices: Sequence[str]
     lists: Shapes[str]
-    """The lists of measurements."""
+    """The distinct lists of measurements that the rows use."""
     list_of: Positions
     """For each row, the position of its measurements in `lists`."""
     are_checked: bool = False
@@ -173,7 +181,10 @@ class RowNames:
     def layout(
         self, shapes: Shapes[RowColumn], shape_of: Positions, errors: Mapping[int, RequestError], rules: WriteRules
     ) -> RowLayout:
-        """The layout for one value of each measurement. `errors` are by shape. A row without values is left out."""
+        """Arrange the rows in blocks, assuming one value per measurement. Rows without values are left out.
+
+        A shape is a list of columns. `shape_of` gives the shape of each row, and `errors` refuses rows by their shape.
+        """
         return layout_of(self.devices, self.counts, shapes, shape_of, errors, rules, are_checked=self.are_checked)
 
 
@@ -184,7 +195,10 @@ def layout_of_texts(names: RowNames) -> RowLayout:
 
 
 def _shapes_of_texts(names: RowNames) -> tuple[Shapes[RowColumn], dict[int, RequestError]]:
-    """If a row names a measurement twice, the last value counts."""
+    """Return the columns for each list of measurements, and an error for each empty list.
+
+    If a row names a measurement twice, the last value counts.
+    """
     lists = names.lists
     stored = stored_nodes(lists.fields)
     shapes = Shapes(list(map(RowColumn, stored)), lists.numbers, lists.bounds).with_last_of_each(stored)
@@ -210,7 +224,10 @@ def layout_of(
     *,
     are_checked: bool = False,
 ) -> RowLayout:
-    """The layout of rows of these devices; row i has `counts[i]` values. `errors` refuse the rows of some shapes."""
+    """Arrange the rows of a request in blocks. Row i has `counts[i]` values and the columns of shape `shape_of[i]`.
+
+    `errors` refuses rows by the number of their shape.
+    """
     rows: list[int] | None = None
     refusals: Refusals = []
     if errors or not (are_checked and counts.all()):
@@ -222,7 +239,7 @@ def layout_of(
 def _checked_rows(
     names: Sequence[str], counts: Sequence[int], errors: Sequence[RequestError | None]
 ) -> tuple[list[str], list[int], Refusals]:
-    """The stored form of the device of each row, the rows that have something to write, and the refused ones."""
+    """Validate rows, and return their devices in stored form, the positions of the rows to write, and the refusals."""
     devices, rows = list(names), list[int]()
     refusals: Refusals = []
     stored: dict[str, str] = {}
@@ -249,7 +266,10 @@ def check_lengths(**lists: Sequence[object]) -> None:
 def blocks_of_rows(
     devices: Sequence[str], times: Sequence[int], measurements: Sequence[Sequence[str]], values: Sequence[Sequence[str]]
 ) -> RowBlocks:
-    """The rows of a request whose lists have the same length; a row with too many or too few values is refused."""
+    """Convert rows with text values to blocks. A row with too many or too few values is refused.
+
+    The four lists must have the same length.
+    """
     names = RowNames.of(devices, measurements)
     shapes, errors = _shapes_of_texts(names)
     counts, shape_of = np.fromiter(map(len, values), np.int64, len(values)), names.list_of.copy()
@@ -272,7 +292,9 @@ def blocks_of_plans(rows: Sequence[InsertPlan]) -> RowBlocks:
 
 
 def with_exact_texts(rows: RowBlocks, rules: Rules, cluster_format: int) -> RowBlocks:
-    """Let the leaders refuse texts that are large integers instead of rounding them, if the rules demand that."""
+    """Mark untyped blocks so that leaders refuse large integers instead of rounding them, if the dialect
+    demands that.
+    """
     if rules.rounds_integers or not supports(cluster_format, Feature.EXACT_INTEGERS):
         return rows
     blocks = [

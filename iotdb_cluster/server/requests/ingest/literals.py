@@ -1,4 +1,4 @@
-"""Rows of INSERT statements of current clients: constants become values of their series."""
+"""Converts the constants in INSERT statements of the current dialect to values of the types of their series."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -24,7 +24,7 @@ Row = TypeVar("Row")
 
 
 class StatementRows(NamedTuple, Generic[Row]):
-    """The rows of an INSERT that can be written, and why the first of the others cannot."""
+    """The rows of an INSERT that can be written, and the error of the first row that cannot."""
 
     rows: Sequence[Row]
     refusal: RequestError | None = None
@@ -32,15 +32,18 @@ class StatementRows(NamedTuple, Generic[Row]):
 
 @dataclass(slots=True)
 class LiteralRows:
-    """Types the rows of INSERT statements, which count on the series that those before them create."""
+    """Converts the constants of INSERT statements to typed rows.
+
+    It remembers the types of the series that earlier statements will create, so that later statements use them.
+    """
 
     now: int
     kinds: dict[str, SqlType] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
-    """The measurements that are meant by paths with an alias."""
+    """The measurement name of each looked-up path. It differs from the path's last node if that is an alias."""
 
     async def read_types(self, statements: Sequence[InsertRows], finder: CatalogReader) -> None:
-        """Look up all series in some statements."""
+        """Look up the types of all existing series that these statements write to."""
         series = {series_path(each.device, name) for each in statements for name in each.measurements}
         for path, found in (await finder.named(sorted(series))).items():
             for known in found:
@@ -48,7 +51,10 @@ class LiteralRows:
                 self.names[path] = split_series(known.path)[1]
 
     def rows_of(self, statement: InsertRows) -> StatementRows[TypedRow]:
-        """The rows of a statement, but those with a value of a wrong type. Raises what refuses all of them."""
+        """Return the typed rows of a statement, without those that have a value of a wrong type.
+
+        An error that refuses all rows is raised.
+        """
         device = statement.device
         check_device(device)
         columns: list[RowColumn] = []
@@ -95,7 +101,7 @@ def _type_of_new(constants: Sequence[Constant]) -> SqlType:
 
 
 def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
-    """A constant as a value of this type; raises 303 for one that cannot be one."""
+    """Convert a constant to a value of the given type. Raises `MetadataRefused` (303) if it does not fit."""
     value = constant.value
     match kind, value:
         case DataType.BOOLEAN, (bool() | 0 | 1):

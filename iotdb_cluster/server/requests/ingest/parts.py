@@ -28,7 +28,7 @@ Places = Mapping[str, Sequence[int]]
 
 
 class GroupPart(NamedTuple):
-    """Rows that become one entry in the log of a data group, with all databases that they belong to.
+    """The rows of a write that become one entry in a data group's log, with the databases that they belong to.
 
     A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
     """
@@ -53,7 +53,10 @@ def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
 
 
 def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> GroupPart | None:
-    """The part with all blocks, if they lie in one database of one region. Most requests need no more routing."""
+    """Return one part with all blocks if they lie in one database with one region, and otherwise None.
+
+    Most requests need no more routing than this.
+    """
     database = common_database(state, [each.block for each in blocks])
     if database is None or len(regions := table.regions_of(database)) > 1:
         return None
@@ -97,7 +100,7 @@ class _Share:
     databases: list[str] = field(default_factory=list)
     slots: list[Slot] = field(default_factory=list)
     places: list[Positions] = field(default_factory=list)
-    """The positions of the devices of each database."""
+    """For each database, the positions of its devices in the block."""
 
     @property
     def sorted_places(self) -> Positions:

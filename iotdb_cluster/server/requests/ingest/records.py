@@ -1,4 +1,4 @@
-"""Converts records of current clients to blocks. A record is a row; each of its values follows its type."""
+"""Converts records of current clients to blocks. A record is a row in which a type byte precedes each value."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 TYPES = {int(each): (each, ()) for each in DataType} | {
     int(each): (each.stored_as, ((LOGICAL_TYPE, each.name),)) for each in LogicalType
 }
-"""By the number of a type: how its values are stored, and the properties of their series."""
+"""For each type number on the wire: the stored data type, and the properties of a series of that type."""
 
 _TEXT = -1
 _UNKNOWN = -2
@@ -40,25 +40,25 @@ _WIDTHS = [WIDTH_BYTES.get(TYPES[each][0], _TEXT) if each in TYPES else _UNKNOWN
 """The size of a value, by the number of its type."""
 
 _VALUES_PER_STEP = 100
-"""One step over all records takes as long as a loop over so many values."""
+"""The cost of one vectorised step over all records, as the number of values that a Python loop handles in that time."""
 
 _ONE_ROW = np.ones(1, ENDS).tobytes()
 
 _KINDS: BoundedCache[object, Sequence[RowColumn]] = BoundedCache(8 * MIB)
-"""Clients repeat the measurements and types of their records and tablets. The limit is in bytes."""
+"""A cache of columns by measurements and types, which clients repeat in records and tablets. The limit is in bytes."""
 _KIND_MAX_BYTES = MIB
 _COLUMN_BYTES = 250
 """The memory of a cached column, without its name."""
 
 
 class RecordValues(NamedTuple):
-    """The positions of the values of some records, one record after the other."""
+    """The types, offsets and lengths of the values of some records, one record after the other."""
 
     types: bytes
     starts: Sequence[int] | Positions
     lengths: Sequence[int] | Positions
     odd: frozenset[int]
-    """Malformed records. The positions of their values are meaningless."""
+    """The numbers of the malformed records. The positions of their values are meaningless."""
 
 
 def find_values(data: bytes, begins: Sequence[int], ends: Sequence[int], counts: Sequence[int]) -> RecordValues:
@@ -89,14 +89,14 @@ def find_values(data: bytes, begins: Sequence[int], ends: Sequence[int], counts:
 
 
 class TypedRecords(NamedTuple):
-    """Records by their measurements and types, and the positions of their values."""
+    """Decoded records, grouped by their measurements and types, with the positions of their values in the data."""
 
     kinds: Sequence[tuple[int, bytes | None]]
-    """The number of a list of measurements, and the types of the values; None if the record is malformed."""
+    """The distinct kinds of record: the number of a measurement list, and the value types (None if malformed)."""
     kind_of: Positions
     starts: Positions
     lengths: Positions
-    """Only those of texts are needed."""
+    """The length of each value. Only the lengths of texts are needed."""
 
     def layout(self, names: RowNames, is_aligned: bool) -> RowLayout:
         lists = names.lists
@@ -115,7 +115,7 @@ class TypedRecords(NamedTuple):
         return names.layout(shapes, self.kind_of, errors, CURRENT_WRITES)
 
     def _error_of(self, kind: int, lists: Shapes[str]) -> RequestError:
-        """Why the records of a kind are malformed."""
+        """Return the error that says why the records of a kind are malformed."""
         number, types = self.kinds[kind]
         error = columns_of(cast(tuple[str, ...], lists[number]), types, is_aligned=False)
         assert isinstance(error, RequestError)
@@ -128,9 +128,9 @@ def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNa
 
 
 def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords | None:
-    """Decode one record for each list of measurements, and check that the others have the same types.
+    """Decode records quickly, by decoding one per list of measurements and checking that the others have its types.
 
-    None if they have not, if there are texts, which vary in length, or if too many records would be decoded.
+    Return None if the types differ, if there are texts, which vary in length, or if there are too many lists.
     """
     if len(names.lists) > _VALUES_PER_STEP:
         return None
@@ -175,7 +175,11 @@ def _different(data: bytes, begins: Positions, sizes: Positions, names: RowNames
 
 
 def _in_step(data: bytes, begins: Positions, ends: Positions, counts: Positions) -> RecordValues | None:
-    """As `find_values`, but it takes one value of all records at a time. None for few or malformed records."""
+    """Find the values of records like `find_values`, but with array operations that take one value of all records at
+    once.
+
+    Return None if there are too few records to gain time, or if one is malformed.
+    """
     most = int(counts.max(initial=0))
     if counts.sum() <= most * max(_VALUES_PER_STEP, len(counts) // 4) or len(data) < 4:
         return None
@@ -198,7 +202,10 @@ def _in_step(data: bytes, begins: Positions, ends: Positions, counts: Positions)
 
 
 def columns_of(measurements: Sequence[str], types: Sequence[int] | None, *, is_aligned: bool) -> RowKind:
-    """The columns of measurements with values of these types. None: the types could not be decoded."""
+    """Return the columns for measurements with these value types, or the error that refuses them.
+
+    `types` is None if the types could not be decoded.
+    """
     if types is None:
         return MalformedInput(f"the bytes are not a type and a value for each of {len(measurements)} measurements")
     key = tuple(measurements), tuple(types), is_aligned
@@ -242,7 +249,7 @@ def blocks_of_records(
     *,
     is_aligned: bool,
 ) -> RowBlocks:
-    """The records of a request whose lists have the same length."""
+    """Convert the typed records of a request to blocks. The four lists must have the same length."""
     sizes = np.fromiter(map(len, values), np.int64, len(values))
     names, begins = RowNames.of(devices, measurements), np.cumsum(sizes) - sizes
     data = b"".join(values)
@@ -254,7 +261,7 @@ def blocks_of_records(
 def block_of_record(
     device: str, time: int, measurements: Sequence[str], values: bytes, *, is_aligned: bool
 ) -> RowBlocks:
-    """As `blocks_of_records` for one record, but ten times as fast."""
+    """Convert a single typed record to a block. This is ten times as fast as `blocks_of_records`."""
     found = find_values(values, [0], [len(values)], [len(measurements)])
     kind = columns_of(measurements, None if found.odd else found.types, is_aligned=is_aligned)
     try:

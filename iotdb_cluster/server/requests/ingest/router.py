@@ -1,4 +1,4 @@
-"""Brings rows to the data groups of their devices, and creates the databases that they need."""
+"""Routes rows to the data groups of their devices, and creates the databases that they need."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -40,12 +40,12 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import BlockPlan
 
 _UNKNOWN_ROUNDS_MAX = 3
-"""Rows are routed again so often if a group does not know their database: after a DROP, or to divide a block."""
+"""How often rows are routed again if a group does not know their database, as after a DROP, or wants a block split."""
 
 
 @dataclass(slots=True)
 class _Insert:
-    """The progress of one request through its attempts."""
+    """The progress of one write request through its attempts."""
 
     unsent: Sequence[PlacedBlock]
     """The rows that have had no effect so far, and are not refused."""
@@ -53,7 +53,7 @@ class _Insert:
     deadline: Deadline
     is_first_attempt: bool = True
     unknown_rounds: int = 0
-    """The attempts in which a group did not know a database."""
+    """The number of attempts in which a group did not know a database."""
 
     def refuse(self, blocks: Iterable[PlacedBlock], error: RequestError) -> None:
         for each in blocks:
@@ -67,7 +67,7 @@ class _Insert:
 
 
 class Router:
-    """Thread-safe."""
+    """Routes rows to their data groups, and creates missing databases. Any thread may call it."""
 
     def __init__(
         self,
@@ -82,7 +82,10 @@ class Router:
         self._log_database = create_database
 
     async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
-        """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
+        """Send a row or tablet of the 2020 interface to its data group, and raise the error if it is refused.
+
+        This is a shortcut: such a plan has only one device, so it is sent unchanged.
+        """
         try:
             await self.to_device(device, plan, deadline, may_create=True)
         except StorageGroupUnknown:
@@ -95,7 +98,7 @@ class Router:
             raise refusal or error from error
 
     async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
-        """Bring a plan to the group of its device. With `may_create`, a missing database is created for it."""
+        """Send a plan to the data group of its device. With `may_create`, a missing database is created for it."""
 
         async def attempt() -> None:
             database = self._cluster.state.database_of(device)
@@ -158,10 +161,10 @@ class Router:
             insert.refused |= dict.fromkeys(placed.rows[positions].tolist(), error)
 
     async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
-        """The database that contains `path`.
+        """Return the database that contains `path`.
 
-        A missing one is created at level 2 for the plan `made_for`, unless that plan would be refused there. Without a
-        plan, `StorageGroupUnknown` is raised.
+        If there is none, the first two levels of the path become a new database, unless the plan `made_for` would be
+        refused there. Without a plan, `StorageGroupUnknown` is raised.
         """
         found = self._cluster.ready_state().database_of(path)
         if found is None:
@@ -216,7 +219,9 @@ class Router:
         return one_for_each_group(parts) if makes_lists else parts
 
     async def _places(self, given: PlacedBlock, insert: _Insert) -> Places:
-        """Find or create the databases of a block."""
+        """Find or create the databases of a block's devices, and return the positions of the devices of
+        each database.
+        """
         state, devices = self._cluster.ready_state(), given.block.devices
         database = state.database_of(devices[0])
         if database is not None and are_inside(devices, database):

@@ -25,7 +25,12 @@ async def blocks_of_texts(
     *,
     is_aligned: bool,
 ) -> RowBlocks:
-    """The rows of a request whose lists have the same length. A text that does not fit its series is refused alone."""
+    """Convert rows of strings to typed blocks.
+
+    A string that does not fit its series is refused, but not the rest of its row.
+
+    The four lists must have the same length.
+    """
     devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
     paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
     types = await _types_of(paths, texts, finder)
@@ -52,7 +57,7 @@ class _Cells(NamedTuple):
 def _typed_cells(
     names: Sequence[str], kinds: Sequence[SqlType | None], texts: Sequence[str], *, is_aligned: bool
 ) -> _Cells:
-    """Only a measurement without a string can lack a type."""
+    """Convert the strings of one row to values of the given types. A type may be None only if its string is missing."""
     if len(names) != len(texts):
         return _Cells((), (), MalformedInput(f"{len(names)} measurements and {len(texts)} values"))
     columns: list[RowColumn] = []

@@ -9,7 +9,11 @@ from iotdb_cluster.types.precision import Precision
 
 
 def with_likely_times(rows: RowBlocks, precision: Precision) -> RowBlocks:
-    """Refuse the rows of the current dialect whose time is in the wrong unit. A tablet is refused as a whole."""
+    """Refuse the rows of the current dialect whose timestamps are too large for the cluster's unit, and return the
+    rest.
+
+    A tablet is refused as a whole.
+    """
     wrong_times: dict[int, int] = {}
     for each in rows.blocks:
         if each.block.rules.checks_time_unit:

@@ -1,4 +1,4 @@
-"""Says in a refusal of expired rows how long their database keeps points.
+"""Adds the TTL of the database to the error message for rows that were refused as expired.
 
 The data group that refuses the rows does not know the time to live. The meta group does.
 """

@@ -1,4 +1,4 @@
-"""Rows whose values have the types of their series. Constants of INSERT and strings of current clients become these."""
+"""Rows whose values have the types of their series. INSERT constants and clients' strings are converted to them."""
 
 from collections.abc import Sequence
 from typing import NamedTuple, cast
@@ -14,7 +14,7 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 
 class TypedRow(NamedTuple):
-    """`values` has a result of `packed_cells` for each column. A row without columns is left out."""
+    """A row with typed columns, and one value from `packed_cells` for each. A row without columns is not written."""
 
     device: str
     time: int
@@ -28,7 +28,7 @@ def column_for(name: str, kind: SqlType, *, is_aligned: bool) -> RowColumn:
 
 
 def packed_cells(values: Sequence[Value], kind: SqlType) -> Sequence[bytes]:
-    """The bytes of each value, as a record has them. Strings have no length in front."""
+    """Encode each value as bytes, as a record on the wire has it, except that strings have no length in front."""
     data_type = stored_as(kind)
     if data_type is DataType.TEXT:
         return cast(Sequence[bytes], values)

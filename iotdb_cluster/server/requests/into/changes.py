@@ -40,7 +40,10 @@ _COLUMNS = [
 
 
 class IntoChanges:
-    """Answers one statement. It holds one page of the query and one page of the targets at a time."""
+    """Executes one EXPLAIN CHANGES of a SELECT INTO: counts the points that the targets lack or have with other values.
+
+    It holds one page of the query and one page of the targets at a time.
+    """
 
     def __init__(self, planner: QueryPlanner, context: QueryContext, permissions: Permissions) -> None:
         self._context = context
@@ -52,7 +55,10 @@ class IntoChanges:
         self._different = Counter[Copy]()
 
     async def answer(self, bound: BoundQuery) -> Answer:
-        """The answer has a row for each target. A target that the user may not read is not compared."""
+        """Compare the query's rows with its targets, and return a row of counts for each target.
+
+        A target that the user may not read is not compared.
+        """
         targets = await checked_targets(self._planner.catalog, bound, self._permissions)
         self._readable = {copy: series for copy, series in targets.items() if series and self._may_read(series)}
         with closing(self._planner.answer(bound)) as source:

@@ -35,7 +35,7 @@ PAGE_BYTES = 8 * MIB
 
 
 class TargetValues(NamedTuple):
-    """The values of one page for one target."""
+    """The values that one page of query results has for one target series. The code calls this a *piece*."""
 
     copy: Copy
     times: Times
@@ -47,12 +47,12 @@ class TargetValues(NamedTuple):
 
 
 class RefusedPieces(NamedTuple):
-    """The pieces of one device, of which some rows were not written. `error` is that of the first such row."""
+    """The values for one target device of which some rows were refused. `error` is that of the first refused row."""
 
     pieces: Sequence[TargetValues]
     error: RequestError
     points: int
-    """The number of values in these rows."""
+    """The number of values in the refused rows."""
 
 
 class SelectInto:
@@ -66,10 +66,13 @@ class SelectInto:
         self._context = context
         self._rules = rules
         self.target_paths: list[str] = []
-        """For the audit log. `answer` fills it before it writes."""
+        """The paths of the target series, for the audit log. `answer` fills the list before it writes."""
 
     async def answer(self, planner: QueryPlanner, bound: BoundQuery, permissions: Permissions) -> Answer:
-        """Write everything; the answer has a row for each target. It is empty if the query finds nothing."""
+        """Run the query and write all its rows.
+
+        Return a table with the count for each target, or an empty one if all are 0.
+        """
         copies = list(await checked_targets(CatalogReader(self._node, self._context), bound, permissions))
         self.target_paths += [copy.path for copy in copies]
         written = dict.fromkeys(copies, 0)
@@ -122,7 +125,10 @@ class SelectInto:
 async def checked_targets(
     catalog: CatalogReader, bound: BoundQuery, permissions: Permissions
 ) -> dict[Copy, KnownSeries | None]:
-    """The targets, each with its series if that exists. Raises if one is not permitted, or has another type."""
+    """Return the targets of a SELECT INTO, each with its series if that exists.
+
+    Raises if the user may not write a target, or if its type does not fit.
+    """
     copies = copies_of(bound)
     for copy in copies:
         check_series(copy.path)
@@ -142,7 +148,7 @@ async def checked_targets(
 
 
 def stored_rows(rows: Rows, answer: Answer) -> Rows:
-    """A page as INTO stores it. Aggregates without a timestamp get the timestamp 0."""
+    """Return a page of results as INTO stores it: aggregates without a timestamp get the timestamp 0."""
     return rows if answer.has_time else Rows(np.zeros_like(rows.times), rows.columns)
 
 
@@ -157,7 +163,7 @@ def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> Expre
 
 
 def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[TargetValues]:
-    """The part of a page for each copy that has rows in it."""
+    """Split a page of results into the values for each target that has rows in the page."""
     parts: dict[str | None, Rows] = {None: rows}
     if copies and copies[0].row_label is not None:
         places: dict[bytes, list[int]] = {}
@@ -172,7 +178,7 @@ def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[TargetValues]:
 
 
 def _block(pieces: Sequence[TargetValues], columns: Sequence[OutputColumn], rules: WriteRules) -> Block:
-    """The rows of one device that have a value."""
+    """Build the block for one target device, from the rows that have at least one value."""
     keyed = {(each.copy.measurement, columns[each.copy.place].data_type): each for each in pieces}
     times, values = pieces[0].times, {key: each.column for key, each in keyed.items()}
     rows = DeviceRows((pieces[0].copy.device,), np.array([len(times)], ENDS), times, values).with_values()

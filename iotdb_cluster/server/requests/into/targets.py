@@ -1,4 +1,4 @@
-"""Where SELECT INTO writes each column. The refusals have the words of Apache IoTDB."""
+"""Finds the target series of each column of a SELECT INTO. The error messages are those of Apache IoTDB."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -14,13 +14,13 @@ from iotdb_cluster.types.patterns import ANY_NODES, is_wildcard
 from iotdb_cluster.types.schema import Properties
 
 _LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")
-"""`${2}`: the node of the source at level 2; root is level 0."""
+"""Matches a placeholder such as `${2}`, which stands for the source's node at level 2. `root` is level 0."""
 
 
 class Copy(NamedTuple):
-    """A column of the rows, and the series it is written to. `source` tells the client where it comes from.
+    """A result column of a SELECT INTO, and the target series to which it is copied.
 
-    With ALIGN BY DEVICE only the rows that begin with `row_label` count.
+    `source` describes the column for the client. With ALIGN BY DEVICE, only the rows that begin with `row_label` count.
     """
 
     source: tuple[str, ...]
@@ -32,19 +32,19 @@ class Copy(NamedTuple):
     reads: tuple[str, ...] = ()
     """The series on which the column depends."""
     selected: tuple[str, ...] = ()
-    """Those of them whose values it shows, without the series of conditions."""
+    """The series whose values the column shows: `reads` without the series that only the conditions use."""
     is_count: bool = False
     props: Properties = ()
-    """Further properties of a new target."""
+    """Additional properties for the target series, if it has to be created."""
 
     @property
     def path(self) -> str:
-        """The series that is written to."""
+        """The path of the target series."""
         return series_path(self.device, self.measurement)
 
 
 def copies_of(bound: BoundQuery) -> list[Copy]:
-    """The target of each column, in the order of the answer. No two are the same."""
+    """Return the target of each column of a SELECT INTO, in the order of the result. Raises if two are the same."""
     found = columns_of(bound)
     if len({(copy.device, copy.measurement) for copy in found}) < len(found):
         _refuse("target paths in into clause should be different.")
@@ -52,7 +52,7 @@ def copies_of(bound: BoundQuery) -> list[Copy]:
 
 
 def columns_of(bound: BoundQuery) -> list[Copy]:
-    """Like `copies_of`, but several columns may have the same target."""
+    """Return the target of each column of a SELECT INTO. Unlike in `copies_of`, several may have the same target."""
     if not bound.scopes:
         return []
     into = bound.query.into
@@ -80,7 +80,7 @@ def has_one_template(query: Query) -> bool:
 
 
 def is_one_to_one(query: Query) -> bool:
-    """True if the targets of a query with one INTO item keep all names in which its source devices may differ."""
+    """Return True if different source devices always get different targets, in a query with one INTO item."""
     (into,) = query.into
     if into.nodes[-1] != REST or any(map(_LEVEL.search, (*into.nodes, *into.measurements))):
         return False
@@ -112,7 +112,10 @@ def target_patterns(query: Query) -> tuple[str, ...]:
 def _of(
     scope: Scope, into: Sequence[IntoDevice], columns: Sequence[tuple[str, int]], aliases: Mapping[str, str]
 ) -> list[Copy]:
-    """The copies of one scope, whose labels stand before its columns. `aliases` has the expression of each alias."""
+    """Return the target of each column of one scope (one device, with ALIGN BY DEVICE).
+
+    The scope's labels stand before its columns. `aliases` has the expression of each alias.
+    """
     targets = [(target, name) for target in into for name in target.measurements]
     if len(targets) == 1 and _is_template(targets[0][1]):
         targets *= len(columns)
@@ -138,7 +141,10 @@ def _of(
 
 
 def _source(scope: Scope, output: Expression) -> tuple[tuple[str, ...], str | None]:
-    """The device and the measurement that placeholders stand for. A column of several series has no measurement."""
+    """Return the device's nodes and the measurement that placeholders stand for in a column's target.
+
+    A column that is computed from several series has no measurement.
+    """
     if len(paths := paths_in(output)) == 1:
         device, measurement = split_series(paths[0])
         return nodes_of(device), measurement
@@ -157,7 +163,7 @@ def _target(into: IntoDevice, name: str, source: tuple[tuple[str, ...], str | No
 
 
 def _filled(template: str, nodes: Sequence[str]) -> str:
-    """A node with the nodes of the source in the place of `${...}`."""
+    """Replace each `${N}` in one node of a target path by the source's node at level N."""
     if not _is_template(template):
         return template
 
@@ -171,7 +177,7 @@ def _filled(template: str, nodes: Sequence[str]) -> str:
 
 
 def _varies(into: IntoDevice) -> bool:
-    """True if the device depends on the source."""
+    """Return True if the target device has a placeholder, and so depends on the source."""
     return any(map(_is_template, into.nodes))
 
 

@@ -22,7 +22,10 @@ USE_PIPE = "USE_PIPE"
 
 
 class PipeCall:
-    """All its reads are strong, whatever the session's level is. Otherwise a point could seem to be missing."""
+    """The context of one call from a pipe's sender: its session, privileges and deadline, and access to the schema.
+
+    All its reads are strongly consistent, whatever the session's level is. Otherwise a point could seem to be missing.
+    """
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self.node = node
@@ -44,7 +47,7 @@ class PipeCall:
         return state
 
     async def state_with(self, database: Database) -> MetaState:
-        """A fresh state that still has the database, all of which the user may read.
+        """Return the up-to-date meta state. Raises if the database was dropped, or if the user may not read all of it.
 
         A scan leaves out what a user may not read. A pipe would take that for all there is.
         """
@@ -55,7 +58,10 @@ class PipeCall:
         return state
 
     async def enter(self, state: MetaState, step: PipeStep) -> MetaState:
-        """Log a step. It is tried here first, because a refusal by another node would come without its type."""
+        """Write a step of a pipe to the meta log, and return the state after it.
+
+        The step is tried locally first, because a refusal by another node would arrive without its exception type.
+        """
         state.require(feature_of_step(step))
         state.pipes.after(step)
         await self.node.group_client.one(META_GROUP, plan_of(pipe_payload(step)), self.node.context.write_deadline())

@@ -1,4 +1,4 @@
-"""What a sender changes at the centre: its checkpoint, and the series and points of its target."""
+"""Executes a sender's changes at the centre of a pipe: its checkpoint, and the series and points of its target."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -78,7 +78,7 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
 
 
 async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
-    """Create the series that are missing, give the others these properties or wider types, and add the tag keys.
+    """Update the schema of a pipe's target: create missing series, set properties, widen types and add tag keys.
 
     What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
     """
@@ -110,7 +110,10 @@ async def _widen(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> 
 
 
 async def _without_compared_floats(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> Sequence[TypeChange]:
-    """No FLOAT is widened while that would change the results of a continuous query. The sender tries again later."""
+    """Return the type changes without those of FLOAT series, if widening one would change a continuous query's results.
+
+    The sender tries again later.
+    """
     floats = {change.path for change in changes if change.old is DataType.FLOAT}
     if not floats:
         return changes
@@ -120,7 +123,10 @@ async def _without_compared_floats(call: PipeCall, target: str, changes: Sequenc
 
 
 async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
-    """Returns how many points were refused as expired. Raises any other refusal."""
+    """Write a sender's rows to the pipe's target, and return how many points were refused as expired.
+
+    Any other refusal is raised.
+    """
     await _fenced_state(call, sender)
     _check_columns(rows, await columns_of(call, sender.target))
     rows = replace(rows, devices=tuple([sender.target.path + device for device in rows.devices])).with_values()
@@ -164,7 +170,10 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
 
 
 async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
-    """A former sender, or a former connection of this one, must not put back an outdated value."""
+    """Return the up-to-date meta state, or raise if the sender's fencing token is no longer the pipe's.
+
+    A former sender, or a former connection of this one, must not put back an outdated value.
+    """
     state = await call.state_with(sender.target)
     call.permissions.require(INSERT_TIMESERIES, [sender.target.path])
     pipe = state.pipes.writer_of(sender.target.path)
@@ -174,7 +183,10 @@ async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
 
 
 def _check_columns(rows: DeviceRows, known: Columns) -> None:
-    """An insert would create a missing series without its properties, and would round values for another type."""
+    """Raise `ChangeRunning` if the rows have a value for a series that is missing or has another type.
+
+    An insert would create a missing series without its properties, and would round values for another type.
+    """
     starts = rows.ends - rows.counts
     numbers: dict[frozenset[tuple[str, int]], int] = {}
     kind_of = np.array([numbers.setdefault(known.get(device, frozenset()), len(numbers)) for device in rows.devices])
@@ -216,7 +228,10 @@ def _schema_changes(target: str, present: PipeSchema, wanted: PipeSchema) -> _Sc
 def _altered(
     device: str, existing: dict[str, Measurement], wanted: Sequence[Measurement]
 ) -> Iterator[ChangePropertiesPlan]:
-    """An alias that still means another series is left out. The sender's next call sets it, if it is free by then."""
+    """Yield the plans that give a device's existing series the wanted tags, attributes and alias.
+
+    An alias that still belongs to another series is left out. The sender's next call sets it, if it is free by then.
+    """
     aliases = {paths.node_of(value): name for name in existing for key, value in existing[name].props if key == ALIAS}
     for new in wanted:
         old = existing[new.name]
@@ -230,7 +245,7 @@ def _altered(
 
 
 async def _to_devices(call: PipeCall, target: str, plans: Iterable[tuple[str, bytes]]) -> None:
-    """Bring each plan to the data group of its device. One for a series that is gone has no effect."""
+    """Send each plan to the data group of its device. A plan for a series that is gone has no effect."""
     node = call.node
     generation = node.cluster.ready_state().generation_of(target)
     region_plans = [RegionPlan(target, generation, plan, device) for device, plan in plans]

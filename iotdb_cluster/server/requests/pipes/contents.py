@@ -74,7 +74,7 @@ async def schema_of(call: PipeCall, database: Database) -> PipeSchema:
 
 
 async def columns_of(call: PipeCall, database: Database) -> Columns:
-    """The series of a database. They are listed again only after a change."""
+    """Return the names and types of a database's series, by device. They are cached until the schema changes."""
     known_columns = call.node.caches.of(_ColumnsCache)
     version = (await schema_versions(call.catalog.finder, database.path + BELOW, None)).common
     known = known_columns.get(database)
@@ -118,7 +118,7 @@ async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
 async def _count(
     call: PipeCall, request: DigestRequest, scope: Scope, devices: Sequence[str]
 ) -> tuple[tuple[RangeDigest, ...], bool]:
-    """The digests of a scope with these devices, and whether they are complete."""
+    """Compute the range digests of these devices in the scope's time range, and return whether they are complete."""
     totals = DigestTable()
     points = 0
     begin = len(request.database.path)
@@ -138,7 +138,10 @@ async def _count(
 
 
 def _deleted_in(state: MetaState, database: str, by_ttl: Mapping[str, int]) -> dict[str, int]:
-    """A guarded database deletes only what the meta log has recorded. Any other one follows its time to live, too."""
+    """Return how far expiry may have deleted points of a database, by device or pattern.
+
+    A guarded database deletes only what the meta log has recorded. Any other one follows its TTL, too.
+    """
     recorded = expiry_in(database, dict(state.continuous_queries.expired))
     return recorded if state.continuous_queries.guard_of(database) else latest_expiry(recorded, by_ttl)
 

@@ -1,4 +1,4 @@
-"""The steps of a sender at the edge: it opens its pipe, and takes and finishes changed times."""
+"""Executes a sender's steps at the edge of a pipe: it opens the pipe, and takes and finishes changed time ranges."""
 
 from functools import partial
 
@@ -66,7 +66,10 @@ async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeV
 
 
 def _note_sender(call: PipeCall, state: MetaState, name: str) -> None:
-    """An old sender does not read what each DELETE has named, so `status` warns of it."""
+    """Remember that a pipe's sender is older than release 0.8.0, if it is.
+
+    Such a sender does not read what each DELETE has named, so `status` warns of it.
+    """
     if call.session.is_before_0_8 and (pipe := state.pipes.find(name)) is not None:
         context = call.node.context
         known = {other: at_ms for other, at_ms in context.old_sender_steps.items() if state.pipes.find(other)}
@@ -79,7 +82,10 @@ def check_id(identifier: bytes) -> None:
 
 
 async def _permitted_state(call: PipeCall, path: str, *, is_first: bool) -> MetaState:
-    """`is_first` is true if the sender has never opened its pipe."""
+    """Return the up-to-date meta state, or raise if the database is missing or the user may not open a pipe from it.
+
+    `is_first` is true if the sender has never opened its pipe.
+    """
     state = await call.fresh_state()
     call.permissions.require(USE_PIPE, [ROOT])
     call.permissions.require(READ_TIMESERIES, [path])
@@ -90,7 +96,10 @@ async def _permitted_state(call: PipeCall, path: str, *, is_first: bool) -> Meta
 
 
 def _check_nothing_protected(pipe: Pipe) -> None:
-    """A sender of release 0.5.0 cannot read the stored protection, so it must not run while there is one."""
+    """Raise `PipeRefused` if a pipe protects values or labels at its centre.
+
+    This is for a sender of release 0.5.0, which cannot read the stored protection.
+    """
     protection = pipe.notes.protection
     if protection is not None and (protection.uncompared or protection.values or protection.labels):
         raise PipeRefused(

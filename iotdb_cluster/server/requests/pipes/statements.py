@@ -35,7 +35,10 @@ _NINE = (
     "ID", "CreationTime", "State", "PipeSource", "PipeProcessor", "PipeSink", "ExceptionMessage",
     "RemainingEventCount", "EstimatedRemainingSeconds",
 )  # fmt: skip
-"""The columns of Apache IoTDB. A pipe has no queue here, so the last two are known only if nothing remains."""
+"""The columns of SHOW PIPES in Apache IoTDB.
+
+Our pipes have no queue, so the last two are known only if nothing remains.
+"""
 _DETAILS = (
     ("Direction", DataType.TEXT), ("LagSeconds", DataType.DOUBLE), ("DeliveredUntil", DataType.TEXT),
     ("OldestPending", DataType.TEXT), ("HoldsExpiry", DataType.BOOLEAN), ("Losses", DataType.INT32),
@@ -45,7 +48,7 @@ _LOSS_COLUMNS = "ID", "From", "To", "Reason"
 
 
 async def show_pipes(node: NodeParts, session: Session, deadline: Deadline, *, with_details: bool) -> Answer:
-    """Users see the pipes of the databases that they may read."""
+    """Execute SHOW PIPES. Users see the pipes of the databases that they may read."""
     await node.cluster.catch_up(deadline)
     state = node.cluster.ready_state()
     table = _PipeTable(state, node.agreed_time_ns(), zone_of(session.time_zone))
@@ -71,7 +74,7 @@ async def show_pipe_losses(node: NodeParts, session: Session, deadline: Deadline
 async def change_pipe(
     node: NodeParts, session: Session, statement: DropPipe | ClearPipeLosses, deadline: Deadline
 ) -> str:
-    """Returns a warning, which may be empty."""
+    """Drop a pipe, or clear its losses. Return a warning, which may be empty."""
     await node.cluster.catch_up(deadline)
     state = node.cluster.ready_state()
     name = statement.name
@@ -109,7 +112,7 @@ def _warnings_of_drop(state: MetaState, pipe: Pipe, time_ns: int) -> Iterator[st
 
 
 def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> str:
-    """For DROP DATABASE, by the state before it."""
+    """Return DROP DATABASE's warning about the pipes that it has ended, or "". `state` is the one before the DROP."""
     names = [pipe.name for database in databases for pipe in state.pipes.readers_of(database)]
     if not names:
         return ""
@@ -120,7 +123,7 @@ def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> st
 
 
 def warning_of_holding_pipes(node: NodeParts, rule: str) -> str:
-    """For SET TTL, after it."""
+    """Return SET TTL's warning about the pipes for which expired points are kept, or "". Call it after the change."""
     state = node.cluster.ready_state()
     pipes = [pipe for database in databases_of_rule(state, rule) for pipe in state.pipes.readers_of(database)]
     names = [pipe.name for pipe in pipes if holds_expiry(state, pipe, node.agreed_time_ns())]

@@ -52,7 +52,10 @@ class AccountStatements:
         self._node = node
 
     async def carry_out(self, statement: sql.Statement, update: UpdateContext) -> None:
-        """Make a change, after the caller has caught up. Returns when this node has applied it, or raises why not."""
+        """Execute a statement that changes users, roles or grants, and return when this node has applied it.
+
+        The caller must have caught up with the meta log. A refusal is raised.
+        """
         if isinstance(statement, account_sql.RevokePrivileges):
             revocation = self._revocation(statement, update)
             await self._enter(revocation.change(), update.deadline)
@@ -187,14 +190,16 @@ class AccountStatements:
             raise AccountRefused(f"only the main account grants {BACKUP}: leave out WITH GRANT OPTION")
 
     def _check_grantee(self, grantee: account_sql.Grantee, name: str, path: str) -> bool:
-        """True for a user; raises for a path that nothing can be granted on."""
+        """Validate the grantee and the path of a GRANT or REVOKE. Return True for a user, and False for a role."""
         Pattern.of_statement(path)
         if grantee is account_sql.Grantee.USER:
             self._check_limited(name)
         return grantee is account_sql.Grantee.USER
 
     def _check_limited(self, user: str) -> None:
-        """Raise for the main account, which may do everything."""
+        """Raise `AccountRefused` if the user is the main account, which cannot be dropped and may do everything
+        already.
+        """
         if user == self._node.context.settings.username:
             raise AccountRefused(f"{user} is the main account: it cannot be dropped, and may do everything already")
 
@@ -223,7 +228,10 @@ def check_privileges(names: Sequence[str]) -> None:
 
 
 def _warning_of_idle_grant(statement: account_sql.GrantPrivileges) -> str:
-    """The form of the 2020 dialect accepts any privilege on any path."""
+    """Return a warning if a GRANT has no effect on its path, and otherwise "".
+
+    The syntax of the 2020 dialect accepts any privilege on any path.
+    """
     if any(map(is_wildcard, paths.nodes_of(place_of(statement.path)))):
         return f"a grant on {statement.path} covers no series: name a path, which may end with .**"
     idle = [each for each in statement.privileges if own_rights(each) <= CHECKED_AT_ROOT]
@@ -240,7 +248,10 @@ def _role(accounts: Accounts, name: str) -> Account:
 
 
 def _granted(account: Account, path: str | None) -> list[str]:
-    """A line `path : P1 P2` for each path with grants. With `path`, only those that apply there."""
+    """Return a line `path : P1 P2` for each path on which an account has grants.
+
+    With `path`, only those that apply there.
+    """
     found: dict[str, list[str]] = {}
     for above, privilege in account.grants:
         if path is None or paths.is_prefix(place_of(above), path):

@@ -17,14 +17,17 @@ from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 CONFIRMATION_MS = 15 * 60_000
-"""The time in ACCEPT CLOCK may differ from the clock by so much. So an old script cannot accept a later jump."""
+"""The most by which the time in ACCEPT CLOCK may differ from the clock. So an old script cannot accept a later jump."""
 RULES_NAMED_MAX = 20
 NOTABLE_DELAY = 0.01
 """SET TTL warns if expiry is behind the clock by more than this share of the TTL."""
 
 
 async def accept_clock(update: UpdateContext, statement: AcceptClock) -> None:
-    """Trust the clock as it is, and expire by it. Unless the statement names that time, only say what this would do."""
+    """Execute ACCEPT CLOCK: trust the cluster's clock as it is, and expire points by it.
+
+    Unless the statement names the present time, it is refused with a message that says what would be deleted.
+    """
     try:
         await _accept_once(update, statement)
     except ChangeRunning:
@@ -67,7 +70,10 @@ def _points_at_stake(update: UpdateContext, base: TimeBase) -> str:
 
 
 def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
-    """For SET TTL, which deletes less than its author may expect. Empty if the delay hardly matters."""
+    """Return SET TTL's warning that expiry ignores a jump of the clock, and so deletes less than the user may expect.
+
+    The result is empty if the delay hardly matters.
+    """
     base = node.cluster.state.time_base
     if base is None or base.ahead_ms <= NOTABLE_DELAY * ttl_ms:
         return ""
@@ -79,7 +85,10 @@ def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
 
 
 def check_now_for_delete(node: NodeParts, statement: DeleteData) -> None:
-    """Raise `MetadataRefused` if `now()` may be far off. A nightly DELETE of old points would then delete all."""
+    """Refuse a DELETE that uses `now()` if the clock may be far off, by raising `MetadataRefused`.
+
+    A nightly DELETE of old points would otherwise delete everything.
+    """
     base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
     # A clock that is ahead widens a range only at its end, and one that is behind only at its start.
     may_delete_more = statement.last != GREATEST_TIME if base.ahead_ms > 0 else statement.first != LEAST_TIME

@@ -62,10 +62,10 @@ USE_CQ = "USE_CQ"
 
 PATTERNS_MAX = 4_096
 DEVICE_PATTERNS_MAX = 256
-"""Each node compares the patterns of all queries with every database that changes. So their number is limited."""
+"""The most device patterns that a query may read or write. Each node compares them with every database that changes."""
 
 _ATTEMPTS = 5
-"""A new query is checked so often if others are created or dropped at the same time."""
+"""The number of attempts to add a query, if others are created or dropped at the same time."""
 
 _SHORT_RISE_GAP = (
     "increase leaves out the rise across a gap of more than a day, because a node still runs an earlier release. "
@@ -78,7 +78,7 @@ _LOSS_COLUMNS = "CQId", "From", "To", "Reason"
 
 
 class ContinuousQueryChanges:
-    """Executes one statement."""
+    """Executes one CREATE, ALTER or DROP statement for a continuous query."""
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
@@ -86,7 +86,7 @@ class ContinuousQueryChanges:
         self._permissions = Permissions(node, session)
 
     async def carry_out(self, statement: ContinuousQueryChange) -> list[str]:
-        """Returns warnings, of which some may be empty."""
+        """Execute the statement, and return its warnings. Some of them may be empty strings."""
         await self._node.cluster.catch_up(self._node.context.write_deadline())
         self._permissions.require(USE_CQ, [ROOT])
         state = self._node.cluster.ready_state()
@@ -150,7 +150,10 @@ class ContinuousQueryChanges:
         return [targets.describe_left_out(), *warnings]
 
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
-        """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
+        """Build the meta group's record of a new continuous query.
+
+        `created` is the value of `now()` in each run of the query, and FILL begins there at the latest.
+        """
         unit, session = statement.schedule.unit, self._session
         look_back = 0
         if unit != statement.schedule.step:
@@ -177,7 +180,10 @@ class ContinuousQueryChanges:
 
 
 async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline) -> None:
-    """Check a query against the others here, and enter it. So the replicas only compare a digest."""
+    """Check a new continuous query against the existing ones, and add it to the meta log.
+
+    The check runs here, so that the replicas only have to compare a digest.
+    """
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)
         state = node.cluster.ready_state()
@@ -208,7 +214,7 @@ def check_size(query: ContinuousQuery) -> None:
 
 
 def warning_of_dropped_user(before: MetaState, user: str) -> str:
-    """For DROP USER, given the state before it."""
+    """Return DROP USER's warning about the continuous queries that it stops, or "". `before` is the state before it."""
     queries = before.continuous_queries.queries
     names = [query.name for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
     if not names:
@@ -220,7 +226,10 @@ def warning_of_dropped_user(before: MetaState, user: str) -> str:
 
 
 def warning_of_waiting_expiry(after: MetaState, rule: str) -> str:
-    """For SET TTL, given the state after it."""
+    """Return SET TTL's warning about the queries for which expired points are kept, or "".
+
+    `after` is the state after it.
+    """
     guards = filter(None, map(after.continuous_queries.guard_of, databases_of_rule(after, rule)))
     names = sorted({name for guard in guards for name in guard.waits_for})
     if not names:
@@ -265,7 +274,9 @@ def _check_count(count: int, limit: int, what: str) -> None:
 
 
 def _with_expired_results(state: MetaState, new: ContinuousQuery) -> tuple[str, ...]:
-    """The queries before a new one that may have results which have expired, but can be computed again."""
+    """Return the names of the queries upstream of a new one whose results may have expired, and can be
+    computed again.
+    """
     queries = state.continuous_queries
     expiring = [database for database in state.databases if has_ttl(state, database)]
     expiring += [rule.removesuffix(BELOW) for rule, time in queries.expired if time != LEAST_TIME]
@@ -320,9 +331,10 @@ async def _permitted_state(node: NodeParts, session: Session, deadline: Deadline
 
 
 async def _with_reported_changes(node: NodeParts, now: int, deadline: Deadline) -> MetaState:
-    """A state in which no query looks done while a data group has yet to report points for it.
+    """Wait briefly for the data groups to report their changes, and return the meta state after that.
 
-    A data group that does not respond in time cannot be counted. The statement is needed most during such a fault.
+    Otherwise a query could look done while a data group has yet to report points for it. A group that does not respond
+    in time is ignored, because SHOW CONTINUOUS QUERIES is needed most during such a fault.
     """
     expiries = GuardedExpiries(node.context, node.cluster, node.group_client)
     patience = expiries.patience(deadline)
@@ -344,7 +356,9 @@ async def _with_reported_changes(node: NodeParts, now: int, deadline: Deadline) 
 
 
 def _seemingly_done(state: MetaState, now: int) -> dict[str, int]:
-    """The databases that a query without known due work reads, each with the last time that it has computed."""
+    """Return the source databases of the queries that seem to be up to date, each with the last time
+    that was computed.
+    """
     pending = PendingWindows(state.continuous_queries, state.precision, now)
     found: dict[str, int] = {}
     for query in state.continuous_queries.queries:

@@ -21,7 +21,10 @@ _RECIPE = 'see "Change a type" in docs/corrections.md'
 
 
 class DataTypeChange:
-    """Checks all series of a pattern before it changes any. Those that have the type already stay as they are."""
+    """Executes one SET DATA TYPE.
+
+    It checks all matching series before it changes any, and skips those of the new type.
+    """
 
     def __init__(self, update: UpdateContext, statement: SetDataType) -> None:
         self._update = update
@@ -30,10 +33,10 @@ class DataTypeChange:
         self._rules = update.session.rules
         self._permissions = Permissions(update.node, update.session)
         self._needed: set[str] = set()
-        """The series that any attempt has found with another type."""
+        """The series that needed the change in any attempt so far."""
 
     async def carry_out(self) -> None:
-        """After a concurrent change or write, the next attempt finds out what has happened."""
+        """Widen the matching series. After a concurrent change or write, it checks them again and retries."""
         changes = await self._changes()
         for _ in range(_ATTEMPTS):
             try:

@@ -43,7 +43,7 @@ class DatabaseStatements:
         self._finder = update.finder
         self._deadline = update.deadline
         self._created: set[str] = set()
-        """The databases of CREATE DATABASE. That they have no device yet needs no warning."""
+        """The databases that CREATE DATABASE has made here. SET TTL does not warn that they have no device yet."""
 
     async def create(self, statement: sql.CreateDatabase) -> None:
         await self._create(statement.database, statement.groups)
@@ -201,5 +201,5 @@ class DatabaseStatements:
 
 
 def _close_file(database: str) -> bytes:
-    """The plan by which a data group's leader enters a CLOSE_FILE."""
+    """Encode the plan that makes a data group's leader log a CLOSE_FILE entry, which flushes a database."""
     return bytes((PlanKind.CLOSE_FILE,)) + encode_close_file(CloseFile(database, is_sequence=True))

@@ -18,7 +18,7 @@ from iotdb_cluster.types.plans import NamedSeries
 
 
 class DeleteTargets:
-    """The targets of one statement."""
+    """Translates the patterns of one DELETE or DELETE TIMESERIES into targets: the patterns that its plans carry."""
 
     def __init__(self, update: UpdateContext) -> None:
         self._cluster = update.node.cluster
@@ -28,7 +28,10 @@ class DeleteTargets:
         """The targets so far that mean one series."""
 
     async def of(self, pattern: str) -> Sequence[str]:
-        """The targets of a pattern. One that plans understand is its own target, even if it matches nothing."""
+        """Translate one pattern into targets.
+
+        A pattern that plans understand is its own target, even if it matches nothing.
+        """
         if self._is_own_target(pattern):
             await self.note_spread_series([pattern])
             return [pattern]
@@ -39,7 +42,10 @@ class DeleteTargets:
         return [subtree] if await self._finds(subtree, matches_below=True) else []
 
     def to_send(self, targets: Mapping[str, Sequence[str]]) -> list[Target]:
-        """What the plans get for some patterns, each of which comes with its result of `of`."""
+        """Return the targets to put into the plans, given each pattern with its result of `of`.
+
+        From format 9 on, a pattern that has matches is sent in place of its translation.
+        """
         is_exact = supports(self._cluster.ready_state().format, Feature.EXACT_DELETES)
         sent: list[Target] = []
         for pattern, translated in targets.items():
@@ -50,14 +56,17 @@ class DeleteTargets:
         return list(dict.fromkeys(sent))
 
     async def have_match(self, pattern: str, targets: Sequence[str]) -> bool:
-        """True if the result of `of` matches a series."""
+        """Return True if a pattern, whose result of `of` is `targets`, matches at least one series."""
         return await self._finds(pattern, matches_below=True) if self._is_own_target(pattern) else bool(targets)
 
     def _is_own_target(self, pattern: str) -> bool:
         return self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern)
 
     async def note_spread_series(self, patterns: Sequence[str]) -> None:
-        """In a spread database, the path of a series means only that series."""
+        """Add to `series` the patterns that are the path of a series in a spread database.
+
+        There they mean only that series.
+        """
         for pattern in filter(self._cluster.is_spread, patterns):
             # `spread_series` lists all series below a path, so it is asked only if the path may be a series.
             if await self._finds(pattern, matches_below=False):
@@ -68,7 +77,7 @@ class DeleteTargets:
         return await self._finder.listings.listed(listing, lambda rows: next(rows, None) is not None)
 
     async def _subtree(self, pattern: Pattern) -> str | None:
-        """One target that means the same as a pattern that ends in `*` or `**`. None if there is no such target."""
+        """Return a single target that is equivalent to a pattern ending in `*` or `**`, or None if there is none."""
         wide = pattern.wide
         if pattern.path == wide + BELOW:
             # The shorter target is faster for later reads, but would also match a series at its own path.

@@ -38,13 +38,19 @@ class DeleteStatements:
         self._update.warn_of_unmatched(await self._unmatched(by_pattern), "series")
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
-        """Like `delete_points`, but the patterns have the meaning of the 2020 dialect, whatever the session's is."""
+        """Delete the points up to the time `last`.
+
+        The patterns have their 2020 meaning, whatever the session's dialect is.
+        """
         await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
         await self._writes.delete_points(patterns, last, self._deadline, series=self._targets.series)
 
     async def delete_series(self, patterns: Sequence[str]) -> None:
-        """Delete series with their points. If the rules need a match for each pattern, one without deletes nothing."""
+        """Delete series with their points.
+
+        In a dialect that needs a match for each pattern, one miss refuses the whole.
+        """
         targets = {pattern: await self._targets.of(pattern) for pattern in patterns}
         distinct = list(dict.fromkeys(target for each in targets.values() for target in each))
         if self._rules.needs_match:

@@ -31,7 +31,10 @@ _OF_FLOATS = (
 async def find_dependants(
     state: MetaState, finder: CatalogReader, patterns: Sequence[str], *, matches_below: bool = False
 ) -> Dependants:
-    """Find what depends on the series of a statement. Call it before the change, which may remove their aliases."""
+    """Find the continuous queries and pipes that read or write the series of these patterns.
+
+    Call it before the change, which may remove the aliases of the series.
+    """
     named = [pattern for pattern in patterns if pattern != ROOT]
     below = [pattern + BELOW for pattern in patterns if matches_below and not pattern.endswith(ANY_NODES)]
     found = dependants_of(state, [*named, *below])
@@ -53,7 +56,7 @@ async def find_dependants(
 async def effects_of(
     statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules, permissions: Permissions
 ) -> list[str]:
-    """Say what a statement does to results and to centres, in a sentence for each kind of dependant."""
+    """Describe how a statement affects continuous queries and pipes, in one sentence for each kind of them."""
     match statement:
         case sql.DeleteData(patterns, first, last):
             if first > last:
@@ -74,7 +77,7 @@ async def effects_of(
 
 
 def effect_of_lost_alias(state: MetaState, path: str, alias: str, permissions: Permissions) -> str:
-    """Name the queries that find a series only by the alias that it has lost. Empty if there are none."""
+    """Return a warning that names the continuous queries which read a series only by its former alias, or ""."""
     by_alias = dependants_of(state, [_renamed(path, node_of(alias))]).readers
     by_measurement = dependants_of(state, [path]).readers
     stopped = [query for query in by_alias if query not in by_measurement]
@@ -112,7 +115,7 @@ def _of_deleted_series(dependants: Dependants, permissions: Permissions) -> Iter
 
 
 def _of_sources(dependants: Dependants, permissions: Permissions) -> Iterator[str]:
-    """Deleted points may come back from whatever has written them, but only in part."""
+    """Yield warnings about the queries and pipes that write the deleted series, and can restore them only in part."""
     if dependants.writers:
         yield (
             "these continuous queries write the series, and can compute only those results again whose raw points "

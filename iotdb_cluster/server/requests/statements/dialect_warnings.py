@@ -1,4 +1,4 @@
-"""Finds what a statement of 2020 would mean otherwise in the current dialect.
+"""Finds the statements of the 2020 dialect that would mean something else in the current dialect.
 
 Only sessions whose user has chosen no dialect ask for this. Each difference is a sentence for the warning.
 """
@@ -37,14 +37,17 @@ _MOST_PROBED = 10
 
 
 def dialect_warnings(differences: Sequence[str]) -> list[str]:
-    """One warning for all differences, or none."""
+    """Join the differences between the dialects into a list with one warning, or return an empty list."""
     if not differences:
         return []
     return [f"no dialect was chosen, so the 2020 dialect applies. {' '.join(differences)} {_HOW_TO_CHOOSE}"]
 
 
 class DialectComparison:
-    """Compares the meanings of statements that are about to run. It finds nothing if a dialect was chosen."""
+    """Finds where a statement's meaning differs between the 2020 and the current dialect, for a warning.
+
+    It finds nothing if the user has chosen a dialect.
+    """
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
@@ -52,7 +55,10 @@ class DialectComparison:
         self._is_wanted = session.rules.warns_of_differences
 
     async def of_statement(self, statement: sql.Statement, text: str) -> list[str]:
-        """All differences, except for the series that a SELECT reads: `of_series` finds those after the binding."""
+        """Return a sentence for each way in which a statement would mean something else in the current dialect.
+
+        The series that a SELECT reads are not compared here. `of_series` does that after the binding.
+        """
         if not self._is_wanted:
             return []
         match statement:
@@ -69,7 +75,7 @@ class DialectComparison:
         return []
 
     def of_series(self, query: Query, series: Iterable[KnownSeries]) -> list[str]:
-        """Name a series of a bound query that only the 2020 dialect reads."""
+        """Return a sentence that names a series which a query reads only in the 2020 dialect, if there is one."""
         if not self._is_wanted:
             return []
         expressions = [item.expression for item in query.items]
@@ -83,7 +89,10 @@ class DialectComparison:
         return []
 
     async def of_inserts(self, statements: Sequence[sql.InsertRows]) -> list[str]:
-        """Name a series that whole numbers will create. A session looks for each series once, not for each row."""
+        """Return a sentence if these INSERTs create an INT64 series that would be DOUBLE in the current dialect.
+
+        A session looks up each series once, not for each row.
+        """
         if not self._is_wanted:
             return []
         checked = self._session.checked_series
@@ -99,7 +108,11 @@ class DialectComparison:
         return [f"The new series {series} is INT64, and refuses decimals; in the current dialect, it would be DOUBLE."]
 
     def _of_times(self, text: str) -> list[str]:
-        """Parse the statement with and without the calendar, if its text may have a duration that depends on it."""
+        """Return a sentence if a duration in the statement, such as `1mo`, would mean another time in the current
+        dialect.
+
+        To find out, it parses the statement with and without the calendar.
+        """
         node, zone = self._node, zone_of(self._session.time_zone)
         has_months = _MONTHS.search(text) is not None
         has_fixed_offset = zone.utcoffset(None) is not None
@@ -133,7 +146,9 @@ class DialectComparison:
 
 
 def _unmatched(patterns: Sequence[str], sees: Callable[[str], bool] | None) -> Callable[[str], bool]:
-    """A test for paths that the user sees, and that no pattern matches in the current dialect."""
+    """Return a test that is true for the paths which the user may see, and no pattern matches in the
+    current dialect.
+    """
     exact: list[Pattern] = []
 
     def test(path: str) -> bool:
@@ -152,7 +167,7 @@ def _matches_below(subject: str, example: str) -> str:
 
 
 _End = tuple[int | None, str]
-"""The number of levels and the last node of all that a pattern matches. None and `*` stand for any."""
+"""The number of levels and the last node of the paths that a pattern matches. None and `*` stand for any."""
 
 
 def _end_of(pattern: str) -> _End:
@@ -161,7 +176,10 @@ def _end_of(pattern: str) -> _End:
 
 
 def _may_match(ends: set[_End], levels: int, name: str) -> bool:
-    """False if no pattern matches exactly. To test each series with each pattern would slow down wide queries."""
+    """Return False if no pattern can match a path with so many levels and this last node.
+
+    This is a cheap test. Matching each series with each pattern would slow down wide queries.
+    """
     return not ends.isdisjoint([(levels, name), (levels, WILDCARD), (None, name), (None, WILDCARD)])
 
 
@@ -170,7 +188,10 @@ def _alias_of(known: KnownSeries) -> str:
 
 
 def _of_condition(condition: Expression | None, text: str) -> list[str]:
-    """In 2020, the left side of a comparison is always a name, and the right side is always a value."""
+    """Return a sentence if a WHERE condition would mean something else in the current dialect.
+
+    In the 2020 dialect, the left side of a comparison is always a name, and the right side is always a value.
+    """
     if condition is None:
         return []
     for part in parts_of(condition):
@@ -187,7 +208,7 @@ def _of_condition(condition: Expression | None, text: str) -> list[str]:
 
 
 def _given_integers(statement: sql.InsertRows) -> Iterator[str]:
-    """The series that get whole numbers, and no other values."""
+    """Yield the paths of the series to which an INSERT gives only whole numbers."""
     for name, column in zip(statement.measurements, zip(*statement.rows, strict=True), strict=True):
         if {type(constant.value) for constant in column if constant.value is not None} == {int}:
             yield series_path(statement.device, name)

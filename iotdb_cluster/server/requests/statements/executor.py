@@ -47,7 +47,7 @@ from iotdb_cluster.types.schema import DataType
 log = structlog.get_logger()
 
 PART_VALUES = 100_000
-"""A batch writes its INSERTs after so many values, because parsed values take 60 times the memory of their text."""
+"""The number of values after which a batch writes its INSERTs. Parsed values take 60 times the memory of their text."""
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 
@@ -64,7 +64,10 @@ class BatchResult(NamedTuple):
 
 
 class Statements:
-    """Thread-safe. Queries stay open until they end, are closed, or their session ends."""
+    """Parses and executes the SQL statements of all sessions of a node. Any thread may call it.
+
+    Queries stay open until they end, are closed, or their session ends.
+    """
 
     def __init__(self, node: NodeParts, writes: Writes, sessions: Sessions) -> None:
         self._node = node
@@ -97,7 +100,7 @@ class Statements:
             raise
 
     def new_context(self, session: Session, timeout_ms: int | None = None, *, is_change: bool = False) -> QueryContext:
-        """The context of one more statement: its id, deadline, memory limit and level of consistency.
+        """Create the context of a new statement: its id, deadline, memory limit and consistency level.
 
         The session's level is for reading only. A statement that changes data, or says what a change would do, reads
         strongly. Otherwise a replica that lags would decide what is written or deleted on all the others.
@@ -124,7 +127,7 @@ class Statements:
         fetch_size: int | None,
         timeout_ms: int | None = None,
     ) -> tuple[int, Answer, Sequence[Rows]]:
-        """Start a query; returns its number, its answer and the first page. It stays open for further pages.
+        """Start a query, and return its id, its `Answer` and the first page. It stays open for more pages.
 
         `text` is the statement as SHOW QUERIES lists it.
         """
@@ -193,7 +196,10 @@ class Statements:
     async def _answer(
         self, statement: sql.Statement, text: str, context: QueryContext, session: Session, differences: list[str]
     ) -> Answer:
-        """A SELECT adds to the `differences` between the dialects, once it knows its series."""
+        """Plan or execute a query of any kind, and return its `Answer`.
+
+        A SELECT appends to `differences`, the list of differences between the dialects, once it knows its series.
+        """
         if isinstance(statement, Query | ExplainQuery):
             return await self._select(statement, text, context, session, differences)
         permissions = Permissions(self._node, session)
@@ -274,7 +280,9 @@ class Statements:
         return UpdateExecutor(self._node, self._writes, context, session, self._running, text)
 
     async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
-        """As `change`, for a statement that a user wrote. The executor has the warning about its dialect, if any."""
+        """Create the executor for a statement that a user wrote, like `change`, with the warning about its dialect if
+        any.
+        """
         differences = await DialectComparison(self._node, session).of_statement(statement, text)
         change = self.change(session, text)
         change.warnings += dialect_warnings(differences)
@@ -313,7 +321,9 @@ class Statements:
         return result
 
     async def _insert(self, inserts: dict[int, sql.InsertRows], result: BatchResult, session: Session) -> None:
-        """Carry out the collected statements, which are keyed by position, and record the outcome of each."""
+        """Execute the collected INSERTs, which are keyed by their position in the batch, and record the outcome of
+        each.
+        """
         if not inserts:
             return
         statements = list(inserts.values())
@@ -345,7 +355,9 @@ def _without_frames(error: RequestError) -> RequestError:
 
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
-    """The answer with warnings about what the rows so far have assumed."""
+    """Return the answer with warnings added about the assumptions that its rows so far rest on, as of a counter
+    restart.
+    """
     if not context.assumptions.times:
         return answer
     assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)

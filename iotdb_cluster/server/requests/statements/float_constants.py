@@ -35,7 +35,10 @@ class ChangedComparison(NamedTuple):
 async def find_changed_comparison(
     dependants: Dependants, widened: Container[str], finder: CatalogReader, precision: Precision
 ) -> ChangedComparison | None:
-    """`widened` has the paths of the series. Results count, too, because a query widens them with their sources."""
+    """Find a comparison in a continuous query that would change if the FLOAT series in `widened` became DOUBLE.
+
+    The results of queries count too, because a query widens them with their sources.
+    """
     results = [pattern for query in dependants.followers for pattern in query.writes]
     for query in dependants.followers:
         select = statement_of(query, precision).query
@@ -49,7 +52,9 @@ async def find_changed_comparison(
 
 
 def _rounded_constants(select: Query) -> Iterator[tuple[str, str]]:
-    """Each path of a comparison with each constant that is another number if the path is FLOAT than if it is DOUBLE."""
+    """Yield each path and constant of a comparison in which the constant's value depends on the path being FLOAT or
+    DOUBLE.
+    """
     clauses = [each for each in (select.where, select.having, select.control) if each is not None]
     expressions = [*[item.expression for item in select.items], *clauses]
     comparisons = [call for each in expressions for call in _calls_in(each, COMPARING)]
@@ -60,7 +65,10 @@ def _rounded_constants(select: Query) -> Iterator[tuple[str, str]]:
 
 
 def _differ(old: Constant, new: Constant) -> bool:
-    """NaN is the same constant for both types, although it does not equal itself."""
+    """Return True if two constants have different values.
+
+    NaN counts as unchanged, although it does not equal itself.
+    """
     is_nan = isinstance(old.value, float) and isnan(old.value)
     return old.value != new.value and not is_nan
 
@@ -70,7 +78,10 @@ def _calls_in(expression: Expression, names: Container[str]) -> list[Call]:
 
 
 def _constants_of(call: Call, path: str, data_type: DataType) -> list[Constant]:
-    """The constants as the binder converts them if the path has this type. Other paths count as null."""
+    """Return the constants of a comparison as the binder converts them if `path` has this type.
+
+    Other paths count as null.
+    """
     known: dict[Expression, SqlType | None] = {
         part: data_type if part.path == path else None for part in parts_of(call) if isinstance(part, Path)
     }

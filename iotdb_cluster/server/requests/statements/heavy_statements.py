@@ -1,4 +1,4 @@
-"""Makes heavy statements take turns (docs/internals/overload.md, "Heavy statements")."""
+"""Limits how many CPU-heavy statements run at once (docs/internals/overload.md, "Heavy statements")."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -10,16 +10,18 @@ from iotdb_cluster.system.statement_cost import StatementCost
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 LIGHT_VALUES_MAX_COUNT = 2_000
-"""Statements with more values are heavy from the start, because the parser cannot pause."""
+"""The most values of a statement that is parsed without a permit. Larger ones need one, because parsing cannot pause.
+"""
 VALUES_PER_STATEMENT = 10
-"""The rest of a statement takes about as long to parse as so many values."""
+"""The cost of parsing the rest of a statement, as a number of values."""
 
 REMEMBERED_CPU_S = 0.1
-"""A query that has used so much is heavy from the start the next time."""
+"""The CPU time above which a query counts as heavy from its start the next time that it runs."""
 REMEMBERED_MAX_COUNT = 1_000
 
 _TIMESTAMP = re.compile(r"\d{10,}|\d{4}-\d\d-\d\d[T ][\d:.]+")
-"""Dashboards repeat their queries with other times, which mostly cost the same."""
+"""Matches the timestamps in a query's text. Dashboards repeat their queries with other times, at about the same cost.
+"""
 
 
 def value_count_of(text: str) -> int:
@@ -28,7 +30,10 @@ def value_count_of(text: str) -> int:
 
 
 class HeavyStatements:
-    """Thread-safe. Its methods raise `Overloaded`."""
+    """Makes CPU-heavy statements wait for a permit, and remembers which queries were heavy.
+
+    Any thread may call it. Its methods raise `Overloaded`.
+    """
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
@@ -41,13 +46,16 @@ class HeavyStatements:
             ticket.take_permit(user)
 
     def before_next_part(self, user: str) -> None:
-        """Wait for a permit again, after a large batch has written a part. It can no longer be refused."""
+        """Wait for a permit again, after a large batch has written a part. The batch can no longer be refused then."""
         if ticket := self._admission.ticket:
             ticket.take_permit(user, has_begun=True)
 
     @contextmanager
     def first_call(self, context: QueryContext, text: str, user: str) -> Iterator[None]:
-        """Surrounds the start of a query. From then on, the query waits for a permit whenever it is heavy."""
+        """A context manager for the first call of a query, which measures its cost.
+
+        From then on, the query waits for a permit whenever it is heavy.
+        """
         key = hash((user, _TIMESTAMP.sub("", text)))
         cost = self._costs.get(key) or self._costs.put(key, StatementCost())
         ticket = self._admission.ticket

@@ -8,7 +8,10 @@ from iotdb_cluster.types.identity import META_GROUP
 
 
 async def order_history(update: UpdateContext) -> None:
-    """Record the request in the meta log, so that it outlasts restarts, and reaches the nodes that are off."""
+    """Execute ORDER HISTORY, which asks all nodes to sort their older data files by series.
+
+    The request goes into the meta log, so that it outlasts restarts and reaches the nodes that are off.
+    """
     state = await update.finder.sync_meta()
     state.require(Feature.TILES)
     if state.orders_earlier_history:

@@ -25,7 +25,10 @@ class InsertStatements:
         self._deadline = update.deadline
 
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
-        """Write the rows of permitted INSERT statements together; an outcome for each."""
+        """Write the rows of INSERT statements together, and return an outcome for each.
+
+        The caller has checked the privileges.
+        """
         if self._rules.inserts_texts:
             return await self._write(statements, self._text_rows, blocks_of_plans)
         literals = LiteralRows(self._node.now())
@@ -70,7 +73,10 @@ class InsertStatements:
         return outcomes
 
     def _text_rows(self, statement: sql.InsertRows) -> StatementRows[InsertPlan]:
-        """The rows that have a value, with the values as they are written."""
+        """Return an insert plan for each row of a statement that has a value.
+
+        The values stay the texts that the user wrote.
+        """
         plans: list[InsertPlan] = []
         for time, row in zip(statement.times or (self._node.now(),), statement.rows, strict=True):
             places = [place for place, constant in enumerate(row) if constant.value is not None]

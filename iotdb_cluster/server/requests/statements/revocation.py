@@ -1,4 +1,4 @@
-"""Finds the grants that a REVOKE of privileges ends, and those that keep the access."""
+"""Finds the grants that a REVOKE removes, and the other grants through which the grantee keeps the access."""
 
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
@@ -23,7 +23,7 @@ _GRANTS_SHOWN_MAX_COUNT = 20
 
 
 class Revocation:
-    """One REVOKE of privileges, compared with the accounts before it.
+    """Works out the effect of one REVOKE of privileges on the accounts as they are before it.
 
     It ends the grantee's own grants at and below its place, in whichever dialect they were written. It never narrows
     a grant: one that lies above the place, has further rights, or belongs to a role of the user stays whole. The
@@ -39,7 +39,10 @@ class Revocation:
         may_revoke_any: bool,
         hides_names: bool,
     ) -> None:
-        """Without `may_revoke_any`, the caller has only grant options. `hides_names` is `require_read_schema`."""
+        """Find the grants that the statement ends.
+
+        Without `may_revoke_any`, the caller has only grant options. `hides_names` is the setting `require_read_schema`.
+        """
         self._statement = statement
         self._grantee = grantee
         self._holders = accounts.holders(grantee)
@@ -60,7 +63,10 @@ class Revocation:
         }
 
     def change(self) -> AccountChange:
-        """The entry that ends the grants. Raises `AccountRefused` if the grantee has none to end."""
+        """Return the account change that removes the grants.
+
+        Raises `AccountRefused` if the grantee has none to remove.
+        """
         statement = self._statement
         ended_rights = _own_rights_of(self._ended)
         unmatched = [each for each in statement.privileges if own_rights(each).isdisjoint(ended_rights)]
@@ -71,7 +77,9 @@ class Revocation:
         return AccountChange(kind, statement.name, f"{self._place}.**", privileges=tuple(sorted(self._ended)))
 
     def warning(self, after: Accounts) -> str:
-        """Names what keeps the access once the change is made. Empty if the access is gone."""
+        """Return a warning that names the grants through which the grantee keeps the access, or "" if the access is
+        gone.
+        """
         is_user = self._statement.grantee is Grantee.USER
         grantee = (after.user if is_user else after.role)(self._grantee.name)
         kept = "" if grantee is None else self._grants_with(self._meant_rights, after.holders(grantee))
@@ -96,7 +104,10 @@ class Revocation:
         )
 
     def _grants_with(self, rights: frozenset[str], holders: Sequence[Account]) -> str:
-        """A list of the grants that give any of these rights anywhere in the place. The first holder is the grantee."""
+        """List, for a message, the grants that give any of these rights anywhere on the revoked path.
+
+        The first of the `holders` is the grantee, and the others are its roles.
+        """
         if not self._hides_names:
             rights -= {READ_SCHEMA}
         # No grant covers a pattern such as `root.*.a`, but its paths lie below the nodes before the wildcard.

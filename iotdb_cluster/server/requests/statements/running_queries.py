@@ -26,7 +26,7 @@ _COLUMNS = (
     ("User", DataType.TEXT),
     ("Address", DataType.TEXT),
 )
-"""The first four are those of Apache IoTDB."""
+"""The columns of SHOW QUERIES. The first four are those of Apache IoTDB."""
 
 
 def sees_all_queries(node: NodeParts, session: Session) -> bool:
@@ -37,7 +37,10 @@ def sees_all_queries(node: NodeParts, session: Session) -> bool:
 def port_queries(
     node: NodeParts, ask_port: Callable[..., list[PortQuery]], user: str, listed_id: str, *, kill: bool
 ) -> list[RunningQuery]:
-    """As `OpenQueries.running`, for the PostgreSQL port. Its ids get the node's identifier, like all others."""
+    """List the running queries of the PostgreSQL port, or with `kill` stop them, as `OpenQueries.running` does.
+
+    Their ids end with the node's identifier, like those of all other queries.
+    """
     suffix = f"_{node.context.me.identifier}"
     port_id = listed_id.removesuffix(suffix)
     if listed_id and (port_id in ("", listed_id) or len(port_id) > STATEMENT_MAX_CHARACTERS):
@@ -52,9 +55,10 @@ def port_queries(
 
 
 class RunningQueries:
-    """Users with the privilege MAINTAIN see and stop all queries, others their own.
+    """Lists and stops the queries on all nodes, for SHOW QUERIES and KILL QUERY.
 
-    Nodes that do not answer soon are left out.
+    Users with the privilege MAINTAIN see and stop all queries, and others only their own. Nodes that do not respond
+    soon are left out.
     """
 
     def __init__(self, node: NodeParts, queries: OpenQueries) -> None:
@@ -62,7 +66,7 @@ class RunningQueries:
         self._queries = queries
 
     def begun(self, query_id: int, statement: str, session: Session) -> RunningQuery:
-        """A query of this node that begins now. No other query has its id, on any node and after any restart."""
+        """Build the SHOW QUERIES entry for a query that begins now. Its id is unique across all nodes and restarts."""
         context = self._node.context
         second = datetime_at(context.clock.wall_ns() // 10**9, UTC)
         listed_id = f"{second:%Y%m%d_%H%M%S}_{query_id:05}_{context.me.identifier}"

@@ -1,4 +1,4 @@
-"""Looks at the schema for the sake of a warning."""
+"""Looks up paths in the schema in order to decide whether a statement needs a warning."""
 
 from collections.abc import Callable, Iterator, Sequence
 
@@ -14,11 +14,14 @@ from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing
 log = structlog.get_logger()
 
 PROBE_TIMEOUT_MS = 2_000
-"""For all lookups of one probe together."""
+"""The time limit for all lookups of one probe together."""
 
 
 class SchemaProbe:
-    """A warning must not make its statement fail or wait for long. So a lookup that fails returns None."""
+    """Looks up paths in the schema for a warning, and returns None if a lookup fails.
+
+    A warning must not make its statement fail or wait for long.
+    """
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         clock, settings = node.context.clock, node.context.settings
@@ -26,7 +29,9 @@ class SchemaProbe:
         self._catalog = CatalogReader(node, context)
 
     async def first(self, listing: Listing, accepts: Callable[[str], bool] | None = None) -> str | None:
-        """The first path of a listing that is accepted. Empty if there is none."""
+        """Return the first path of a listing that `accepts` allows, "" if there is none, or None if the
+        lookup fails.
+        """
 
         def take(rows: Iterator[Listed]) -> str:
             return next(filter(accepts, (row.path for row in rows)), "")
@@ -38,7 +43,7 @@ class SchemaProbe:
             return None
 
     async def missing(self, paths: Sequence[str]) -> list[str] | None:
-        """Those of the paths that are no series."""
+        """Return the paths that are not existing series, or None if the lookup fails."""
         try:
             found = await self._catalog.find(paths, frozenset(paths))
         except RequestError as error:

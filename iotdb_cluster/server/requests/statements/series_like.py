@@ -14,7 +14,10 @@ from iotdb_cluster.types.schema import ALIAS, ALIGNED, ATTRIBUTE, TAG, Propertie
 
 
 async def upsert_like(update: UpdateContext, statement: sql.UpsertLike) -> None:
-    """Change the targets one by one. A repetition skips those that are done, so it continues after a timeout."""
+    """Copy the alias, tags and attributes of the source series to their targets, and create the missing targets.
+
+    The targets are changed one by one. A repetition skips those that are done, so it continues after a timeout.
+    """
     catalog = await update.finder.named([statement.source, statement.target])
     if not catalog[statement.source]:
         raise PathNotFound(f"Path [{statement.source}] does not exist")
@@ -56,6 +59,6 @@ def _labels_of(series: TimeseriesSchema) -> Properties:
 
 
 def _copy_of(series: TimeseriesSchema, path: str) -> TimeseriesSchema:
-    """The copy lacks the properties about the history of a series, such as its former type."""
+    """Return the schema of a series under a new path, without properties about its history, such as its former type."""
     of_type = properties_of(series.logical_type or series.data_type, aligned=ALIGNED in dict(series.props))
     return replace(series, path=path, props=tuple(sorted((*of_type, *_labels_of(series)))))

@@ -13,11 +13,14 @@ from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import Precision
 
 _WINDOWS_COMPARED = 31
-"""Months differ in length, and with a long EVERY some windows wait longer for their run than others."""
+"""The number of upcoming windows to examine. Months differ in length, and with a long EVERY some windows wait longer.
+"""
 
 
 def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: str | None = None) -> list[str]:
-    """A warning for each query that needs points of a database for longer than they can stay."""
+    """Return a warning for each continuous query that needs points for longer than the TTL of their database keeps
+    them.
+    """
     state, time_ns = node.cluster.ready_state(), node.context.clock.wall_ns()
     max_wait_s = node.context.settings.ttl_max_wait_s if supports(state.format, Feature.WAITING_EXPIRY) else 0
     precision, warnings = state.precision, []
@@ -41,7 +44,7 @@ def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: st
 
 
 def _longest_need(query: ContinuousQuery, precision: Precision, now: int) -> int:
-    """How old the first point is that one of the next windows needs, when that window becomes due."""
+    """Return the greatest age that a needed point has when its window becomes due, over the query's next windows."""
     schedule = statement_of(query, precision).schedule
     first = schedule.window_at(now)
     needs = [0]

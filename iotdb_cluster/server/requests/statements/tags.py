@@ -1,4 +1,4 @@
-"""Changes of the tags, attributes and alias of a series. The refusals have the words of Apache IoTDB."""
+"""Changes the tags, attributes and alias of a series. The error messages are those of Apache IoTDB."""
 
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries
@@ -37,5 +37,5 @@ def altered(props: Properties, statement: AlterTimeseries) -> Properties:
 
 
 def _key_of(name: str, props: dict[str, str]) -> str | None:
-    """The property that a tag or attribute is, or None if there is neither."""
+    """Return the property key of the tag or attribute with this name, or None if there is neither."""
     return next((prefix + name for prefix in (TAG, ATTRIBUTE) if prefix + name in props), None)

@@ -1,4 +1,4 @@
-"""Warns about a time to live that probably does something else than its author meant."""
+"""Warns about a TTL that probably does not do what its author meant."""
 
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
@@ -12,11 +12,12 @@ from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.ttl_rules import rule_for
 
 LEAST_LIKELY_TTL_MS = 3_600_000
-"""A smaller number without a unit was probably meant as days, hours or seconds."""
+"""The shortest TTL without a unit that causes no warning. A smaller one was probably meant as days, hours or seconds.
+"""
 
 
 def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
-    """Says how long a short TTL without a unit is."""
+    """Return a warning if a TTL without a unit is suspiciously short, and otherwise None."""
     ttl_ms = statement.ttl_ms
     if statement.has_unit or ttl_ms >= LEAST_LIKELY_TTL_MS:
         return None
@@ -28,7 +29,7 @@ def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
 
 
 async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaProbe, rules: Rules) -> str | None:
-    """Says that a rule governs no device, or misses the device that it names."""
+    """Return a warning if a TTL rule applies to no device, or not to the device that it names, and otherwise None."""
     above = statement.database.removesuffix(BELOW)
     is_database, is_pattern = above in state.databases, statement.database != above
     shown = rules.path_text(statement.database)

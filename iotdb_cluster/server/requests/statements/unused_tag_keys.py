@@ -27,7 +27,7 @@ _DROPPED = (
 
 
 async def drop_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -> None:
-    """Free the keys of the measurements at or below these patterns.
+    """Drop the tag keys of the line protocol measurements that match these patterns and have no series any more.
 
     The keys of `press` also decide the paths of its other key sets, such as `press,zone`. So they stay while any of
     these has a series. They also stay for a pipe, whose centre keeps the deleted series and their keys.
@@ -53,7 +53,10 @@ async def drop_unused_tag_keys(update: UpdateContext, patterns: Sequence[str]) -
 
 
 def _matching_entries(update: UpdateContext, tag_keys: TagKeys, patterns: Sequence[str]) -> list[PathKeys]:
-    """`press.**` also matches `press` itself, so the pattern that has deleted the series finds their keys."""
+    """Return the paths with tag keys that the patterns match, and warn of patterns that match none.
+
+    `press.**` also matches `press` itself, so the pattern that has deleted the series finds their keys.
+    """
     entries: set[PathKeys] = set()
     for text in patterns:
         pattern = Pattern.of_statement(text.removesuffix(BELOW), matches_below=True)
@@ -70,7 +73,7 @@ def _warn(update: UpdateContext, paths: set[str], outcome: str) -> None:
 
 
 async def _free(update: UpdateContext, parent: str, entries: Sequence[PathKeys]) -> list[str]:
-    """Free the unused ones among some entries directly below `parent`. Returns their paths."""
+    """Drop those of the tag key entries directly below `parent` that no series uses, and return their paths."""
     used = await _used_stems(update, parent)
     unused = [entry for entry in entries if _stem_of(entry[0]) not in used]
     if not unused:
@@ -84,7 +87,10 @@ async def _free(update: UpdateContext, parent: str, entries: Sequence[PathKeys])
 
 
 async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
-    """A reader catches up only once, so each look needs a new one."""
+    """Return the names of the line protocol measurements that have series below `parent`, without their key suffixes.
+
+    Each call uses a new reader, because a reader catches up only once.
+    """
 
     def stems(rows: Iterable[Listed]) -> set[str]:
         return {_stem_of(row.path) for row in rows}
@@ -95,5 +101,5 @@ async def _used_stems(update: UpdateContext, parent: str) -> set[str]:
 
 
 def _stem_of(path: str) -> str:
-    """The part of the last node that all key sets of a measurement have in common."""
+    """Return the measurement name in a path's last node without its key suffix, such as `press` for `press,zone`."""
     return _END_OF_MEASUREMENT.split(name_of(split_series(path)[1]), maxsplit=1)[0]

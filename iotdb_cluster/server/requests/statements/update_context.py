@@ -1,4 +1,4 @@
-"""What the parts of one statement that changes something share."""
+"""The state that is shared while one statement that changes data, schema or accounts is executed."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -44,7 +44,10 @@ class UpdateContext:
 
     @asynccontextmanager
     async def warning_of_dependants(self, statement: SeriesChange) -> AsyncIterator[None]:
-        """For the block that executes a statement. If it changes any series, the user learns what follows that."""
+        """A context manager around a statement.
+
+        If the statement changes any series, it adds warnings about the effects on continuous queries and pipes.
+        """
         state = self.node.cluster.ready_state()
         effects = await effects_of(statement, state, self.finder, self.session.rules, self.permissions)
         yield

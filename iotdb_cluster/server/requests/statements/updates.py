@@ -78,10 +78,13 @@ class UpdateExecutor:
             node, writes.of(session), session, CatalogReader(node, context), node.context.write_deadline()
         )
         self._databases = DatabaseStatements(self._update)
-        """One for all statements of a sequence, because it remembers the databases that they have created."""
+        """The executor of database statements.
+
+        It serves a whole sequence, because it remembers the databases it has created.
+        """
         self.warnings = self._update.warnings
         self.has_begun = False
-        """False while the statement is checked. Clients of IoTDB 0.10 get no id with such a refusal."""
+        """True once the statement has passed its checks. Clients of IoTDB 0.10 get no id with an earlier refusal."""
 
     async def carry_out(self, statement: sql.Statement) -> None:
         """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
@@ -107,7 +110,10 @@ class UpdateExecutor:
             check_privileges(statement.privileges)
 
     async def _execute_sequence(self, parts: Sequence[sql.Statement]) -> None:
-        """Each part is a log entry of its own, which cannot be taken back. So all parts are checked first."""
+        """Execute a sequence of statements, after checking all of them.
+
+        Each is its own log entry, and cannot be taken back.
+        """
         if len(parts) > 1:
             for part in parts:
                 await self._check_part(part)
@@ -115,7 +121,10 @@ class UpdateExecutor:
             await self.carry_out(part)
 
     async def _check_part(self, part: sql.Statement) -> None:
-        """Raise what the part would raise if it ran now. Only a refusal is audited here."""
+        """Raise the error that one statement of a sequence would raise if it ran now.
+
+        Only a refusal is audited here.
+        """
         try:
             await self._check(part)
             match part:
@@ -128,14 +137,17 @@ class UpdateExecutor:
                 raise
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
-        """`deleteData` of 2020. Its patterns have the meaning of 2020 in every dialect."""
+        """Execute `deleteData` of the 2020 interface. Its patterns have their 2020 meaning in every dialect."""
         statement = sql.DeleteData(patterns, last=last)
         with self._audit(statement):
             self._permissions.check(statement)
             await DeleteStatements(self._update).delete_up_to(patterns, last)
 
     async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
-        """Write the rows of permitted INSERT statements together; an outcome for each."""
+        """Write the rows of INSERT statements together, and return an outcome for each.
+
+        The caller has checked the privileges.
+        """
         return await InsertStatements(self._update).insert(statements)
 
     def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
