@@ -36,7 +36,7 @@ def _cases() -> Iterator[tuple[str, Callable[[Cluster], float]]]:
         yield f"`iotdb-cluster {' '.join(words)}`, CPU ms", partial(_cpu_ms, [*PROGRAM, *words], "Usage:")
     program = "from iotdb_cluster import Session; print(Session)"
     yield "importing `Session`, CPU ms", partial(_cpu_ms, ["-c", program], "Session")
-    yield "`iotdb-cluster sql -e`, CPU ms", partial(_cpu_ms, [*PROGRAM, "sql", "-e", "SHOW DATABASES"], "Database")
+    yield "`iotdb-cluster sql -e`, CPU ms", partial(_cpu_ms, [*PROGRAM, "sql", "-e", "SHOW DATABASES"], "storage group")
     yield "`iotdb-cluster status`, CPU ms", partial(_cpu_ms, [*PROGRAM, "status"], "leader")
     yield "`iotdb-cluster start --single -d` until the node serves, ms", _start_ms
 
