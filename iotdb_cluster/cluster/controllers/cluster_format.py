@@ -14,7 +14,9 @@ log = structlog.get_logger()
 
 
 def raise_format(meta: MetaGroupMember, introductions: Introductions, caught_up: frozenset[NodeId]) -> bool:
-    """Propose the newest format that every node reads, if it is newer than the cluster's. For the meta group's leader.
+    """Propose the newest format that every node can read, if it is newer than the cluster's format.
+
+    Only the meta group's leader calls this function.
 
     Returns True while that change is due. `caught_up` are the nodes that answer the leader. Any other node holds the
     format, because it may come back with an older release than it showed last. A new cluster does not wait for such a

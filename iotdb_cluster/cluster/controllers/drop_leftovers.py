@@ -21,7 +21,7 @@ from iotdb_cluster.types.paths import is_prefix
 class Leftover:
     path: str
     living: tuple[str, ...]
-    """The databases whose rows it may hold."""
+    """The paths of the existing databases whose rows the leftover may hold."""
 
     @property
     def is_kept(self) -> bool:
@@ -29,9 +29,10 @@ class Leftover:
 
 
 def leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
-    """The leftovers of a store for which the meta log records no purge. For any thread.
+    """Return the dropped databases that a store still has, and for which the meta log records no purge.
 
     A cluster of format 5 creates no database of the old generation. So one that its meta log lacks is gone for good.
+    Any thread may call this function.
     """
     if not supports(state.format, Feature.DATABASE_GENERATIONS):
         return []
@@ -59,7 +60,7 @@ def check_offer(store: GroupStore, state: MetaState, move: Move) -> None:
 
 
 def check_install(store: GroupStore, state: MetaState, content: MoveContent) -> None:
-    """Raise `Busy` if this content would replace a kept leftover.
+    """Raise `Busy` if installing the content of a move would delete a leftover database that must be kept.
 
     An install deletes the older generations that overlap its databases, and cannot ask the meta log first.
     """

@@ -19,7 +19,9 @@ log = structlog.get_logger()
 
 
 def needs_first_password(meta: MetaGroupMember) -> bool:
-    """True if this leader of the meta group must enter the password. Until it has, it must not add nodes.
+    """Return True if this meta leader must still write the main account's first password to the meta log.
+
+    It must not add nodes until it has done so.
 
     Only one of the first nodes does that, because the setting of an added node may be wrong.
     """
@@ -27,7 +29,10 @@ def needs_first_password(meta: MetaGroupMember) -> bool:
 
 
 class FirstPassword:
-    """Makes the hash in the background. In a turn, it would delay the heartbeats of a slow machine for seconds."""
+    """Hashes the configured password of the main account in the background, and proposes it to the meta log.
+
+    Hashing in a turn of the runtime would delay the heartbeats of a slow machine for seconds.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -35,7 +40,10 @@ class FirstPassword:
         self._secret = ""
 
     def enter(self, meta: MetaGroupMember) -> None:
-        """Call it in a turn for as long as `needs_first_password` holds."""
+        """Start hashing the password, or propose the hash if it is ready.
+
+        Call this method in every turn for as long as `needs_first_password` is true.
+        """
         if not self._is_begun:
             self._is_begun = True
             self._context.submit(partial(self._hash, meta.state.format), is_urgent=True)

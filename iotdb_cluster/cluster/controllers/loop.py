@@ -44,7 +44,10 @@ log = structlog.get_logger()
 
 CHECK_MS = 50
 MOVING_CHECK_MS = 10
-"""The interval while slots move. It is short, because a fence blocks writes until the last step of its move."""
+"""The interval between two checks while slots move.
+
+It is short, because a fence blocks writes until the last step of its move.
+"""
 
 IDLE_CHECK_MS = 1_000
 
@@ -113,7 +116,7 @@ class ControlLoop:
                 self._reports.report((member.group, "sizes"), placement_payload(SizeReport(sizes)), now_ms)
 
     def _check_groups(self, now_ms: int) -> None:
-        """Replicas first, then for each group that this node leads: members, leadership, moves."""
+        """Reconcile this node's replicas, then advance membership, leadership and moves of the groups that it leads."""
         self._replicas.reconcile()
         self.notices.send(now_ms)
         self._leadership.check_node(now_ms)
@@ -142,10 +145,11 @@ class ControlLoop:
     # -- members -----------------------------------------------------------------------------------------------------
 
     def _advance_meta_membership(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
-        """Propose the next membership of the meta group. True if this node leads it and no change is due.
+        """Propose the meta group's next membership. Return True if this node leads it and no change is due.
 
-        The first password comes before them: a node that is added later has it before it serves clients. The format
-        comes before the password, because the cost of a hash depends on it, and because clients wait for the password.
+        The first password is entered before any membership change, so that a node that is added later has it before it
+        serves clients. The format is raised before the password is entered, because the cost of a hash depends on the
+        format, and because clients wait for the password.
         """
         membership = _changeable(meta.raft)
         if membership is None or membership != roster.membership:
@@ -183,7 +187,7 @@ class ControlLoop:
         return True
 
     def _caught_up(self, raft: Raft, now_ms: int) -> frozenset[NodeId]:
-        """The members that have caught up with this leader and answered it lately."""
+        """Return the members that have caught up with this leader and have responded recently."""
         heard_after_ms = now_ms - self._contact_ms
         return frozenset(
             peer for peer, seen in raft.progress.items() if seen.is_caught_up and seen.last_contact_ms > heard_after_ms
@@ -191,7 +195,7 @@ class ControlLoop:
 
 
 def _changeable(raft: Raft) -> Membership | None:
-    """The current membership if this member leads and may propose the next one now."""
+    """Return the current membership if this member leads and may propose the next one now, otherwise None."""
     if not raft.has_committed_own_term or raft.is_handing_over:
         return None
     membership = raft.membership

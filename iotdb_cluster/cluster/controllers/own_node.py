@@ -10,37 +10,40 @@ from iotdb_cluster.types.status.report import Report
 
 class OwnNode(Protocol):
     waits_for: dict[str, str]
-    """Until the node knows a cluster: the seed nodes that did not answer, or their answers, by address."""
+    """The seed nodes that this node waits for while it knows no cluster: each one's response or error, by address."""
 
     def remember_address(self, node: Node) -> None:
         """Remember the address of a node until the meta log has it."""
 
     def note_hello(self, peer: Introduction) -> None:
-        """A caller has introduced itself. It has proved nothing yet."""
+        """Record the introduction of a calling node. The caller has not yet proved what it says."""
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         """Bootstrap the cluster with the other seed nodes, which are all known now."""
 
     def regenerate_identifier(self, among: range) -> None:
-        """Draw a new identifier, unless other nodes may know the present one already."""
+        """Draw a new random identifier from `among`, unless other nodes may already know the present one."""
 
     async def take_new_identifier(self, among: range) -> None:
         """As a joining node, draw a new identifier: the present one is in use, or gives a bad place on the ring."""
 
     async def begin_joining(self) -> None:
-        """Never bootstrap from now on, and take the entries of an existing cluster. It may be called again."""
+        """Switch to joining: never bootstrap from now on, and accept the entries of an existing cluster.
+
+        It is safe to call this method again.
+        """
 
     def set_obstacle(self, obstacle: str | None) -> None:
-        """Say in the report and in the log what keeps this node from its place in the cluster."""
+        """Record why this node cannot take its place in the cluster, for its status report and its log."""
 
     def rejoin(self) -> None:
         """Let a removed node join as a new one. Raises `RequestError` on any other node."""
 
     def check_membership(self) -> None:
-        """Another node says that this one was removed: ask the others whether that is true."""
+        """Ask the other nodes whether this node was removed, because one of them has claimed so."""
 
     def removed(self, meta_index: int) -> None:
         """End this node for good. Another node has reported its removal, at or before entry `meta_index`."""
 
     def report(self) -> Report:
-        """The state of this node, for people."""
+        """Return the status report of this node, which operators read."""

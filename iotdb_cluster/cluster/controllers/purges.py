@@ -29,7 +29,7 @@ from iotdb_cluster.types.identity import GroupId, NodeId, Slot, Term
 log = structlog.get_logger()
 
 CHECK_MS = 50
-"""While a purge is recorded, it is looked at so often, and whenever the meta log has changed."""
+"""The interval between checks of the recorded purges. They are also checked whenever the meta log changes."""
 
 REPEAT_MS = 250
 """A purge that was not applied, or a report that has not arrived, is repeated after this time."""
@@ -38,14 +38,17 @@ LEFTOVER_CHECK_MS = 1_000
 
 
 class Purge(NamedTuple):
-    """It has an effect only if the group serves these slots."""
+    """The deletion of a dropped database in one data group. It takes effect only if the group serves `slots`."""
 
     dropped: Dropped
     slots: Sequence[Slot]
 
 
 class PurgeController:
-    """Its methods are called in a turn, unless they say otherwise."""
+    """Purges dropped databases from the data groups that this node leads, and reports that to the meta log.
+
+    Its methods are called in a turn of the runtime, unless they say otherwise.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
         self._context = context
@@ -54,7 +57,10 @@ class PurgeController:
         self._reports = MetaReports(context, cluster, REPEAT_MS)
         self._repeats = RepeatLimit(REPEAT_MS)
         self._waiting: dict[GroupId, Term] = {}
-        """The groups with a proposal that waits, and its term. No other follows, so a stalled log does not grow."""
+        """The groups with an unfinished purge proposal, and the term of that proposal.
+
+        Such a group gets no second proposal, so that a stalled log does not grow.
+        """
         self._applied: set[tuple[GroupId, Dropped]] = set()
         """The purges that this node has seen applied, as long as the meta log records them."""
         self._seen_at_ms: dict[Dropped, int] = {}
@@ -63,10 +69,13 @@ class PurgeController:
         self._check_at_ms = 0
         self._leftover_check_at_ms = 0
         self._kept_leftovers: set[tuple[GroupId, str]] = set()
-        """Each is logged once."""
+        """The kept leftover databases that have been logged, so that each is logged only once."""
 
     def after_turn(self, now_ms: int) -> None:
-        """A DROP waits for these steps, so each is taken in the turn that makes it due."""
+        """Propose and report the purges that are due.
+
+        A DROP waits for these steps, so each is taken in the turn that makes it due.
+        """
         state = self._cluster.state
         has_work = bool(state.generations.purges or self._seen_at_ms or self._applied)
         if has_work and (state is not self._checked_state or now_ms >= self._check_at_ms):
@@ -78,7 +87,10 @@ class PurgeController:
                 self._enter(member, self._deletable_leftovers(state, member), now_ms)
 
     def waits_ms(self, now_ms: int) -> dict[NodeId, int]:
-        """For each group that owes a purge, how long this node has known of the oldest one. For any thread."""
+        """Return, for each group with an outstanding purge, how long this node has known of the oldest such purge.
+
+        Any thread may call this method.
+        """
         state, seen_at_ms = self._cluster.state, self._seen_at_ms
         if state.table is None:
             return {}
@@ -110,7 +122,10 @@ class PurgeController:
             )
 
     def _led_groups(self) -> list[DataGroupMember]:
-        """None while this node applies its meta log again after a start: the purges in it are long over."""
+        """Return this node's members of the data groups that it leads.
+
+        The list is empty while the node replays its meta log after a start, because the replayed purges are long over.
+        """
         meta = self._cluster.member
         if meta is None or not meta.is_up_to_date:
             return []

@@ -1,4 +1,4 @@
-"""The facts behind `/readyz` that need a memory (docs/internals/life-cycle.md, "Readiness").
+"""Tracks the history that `/readyz` depends on (docs/internals/life-cycle.md, "Readiness").
 
 A platform stops the next node as soon as this one is ready. So a node must have caught up by then. Afterwards it stays
 caught up, however far it lags: under load, all nodes could become unready together.
@@ -19,24 +19,27 @@ NOTE_LEADERS_MS = 100
 
 
 class Readiness:
-    """`after_turn` is called in a turn. Any thread may read the rest."""
+    """Tracks whether this node has caught up since its start, and when each of its groups last had a leader.
+
+    `after_turn` is called in a turn of the runtime. Any thread may read the results.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
         self._context = context
         self._cluster = cluster
         self._groups = groups
         self.backlog: str | None = "the node starts"
-        """What the node still lacks since its start, in words. None for good once it has caught up."""
+        """A text that says why the node has not caught up since its start. Once it has, this stays None."""
         self._targets: dict[GroupId, LogIndex] = {}
         """The commit indexes that the present round must reach."""
         self._round_begun_at_ms: int | None = None
         self._last_round_ms: int | None = None
         self._led_at_ms: dict[GroupId, int] = {}
-        """When a turn last found that each group had a leader. Replaced, not changed."""
+        """When each group was last seen with a leader. The dictionary is replaced as a whole, never changed."""
         self._note_at_ms = 0
 
     def leaderless_ms(self, group: GroupId) -> int | None:
-        """The time since a turn has found a leader of the group. None if none has since the start."""
+        """Return the time since the group was last seen with a leader, or None if it has had none since the start."""
         led_at_ms = self._led_at_ms.get(group)
         if led_at_ms is None:
             return 0 if self.backlog is None else None  # The group has begun after the last note.
@@ -61,7 +64,10 @@ class Readiness:
         self._led_at_ms = led_at_ms
 
     def _follow_round(self, now_ms: int) -> None:
-        """Catch up in rounds, because clients go on writing meanwhile (Ongaro's thesis, "Catching up new servers").
+        """Check whether the present round of catching up is over, and then start another round or declare success.
+
+        The node catches up in rounds because clients go on writing meanwhile (Ongaro's thesis, "Catching up new
+        servers").
 
         After a round that took no longer than an election, the rest takes no longer either. If a round was not shorter
         than the one before it, the node no longer gains, so waiting would not help.
@@ -84,7 +90,10 @@ class Readiness:
         log.info("node_caught_up")
 
     def _backlog_of_round(self) -> str | None:
-        """The meta group comes first, because only its present state says which data groups count on this node."""
+        """Describe what the node still lacks to finish the present round, or return None if it lacks nothing.
+
+        The meta group is checked first, because only its present state says which data groups count on this node.
+        """
         meta = self._cluster.member
         if meta is None:
             return "the node has not met its cluster yet"

@@ -46,7 +46,7 @@ class MetaReports:
         self._unsent: list[Payload] = []
 
     def report(self, key: object, payload: Payload, now_ms: int) -> None:
-        """Send a report with the next `send`, unless one with this key was sent lately."""
+        """Queue a report for the next `send`, unless a report with the same key was queued recently."""
         if self._cluster.member is not None and self._repeats.allows(key, now_ms):
             self._unsent.append(payload)
 

@@ -1,4 +1,4 @@
-"""Whether a peer keeps up with the leader's log well enough to become a voter."""
+"""Decides whether a peer keeps up with the leader's log well enough to become a voter."""
 
 from iotdb_cluster.types.identity import LogIndex
 

@@ -6,7 +6,9 @@ from iotdb_cluster.types.membership import Membership
 
 
 def first_step(current: Membership, wanted: Membership, caught_up: frozenset[NodeId]) -> Membership | Refusal:
-    """The first membership to append on the way from `current` to `wanted`: `wanted` itself or a joint one.
+    """Return the first membership to append on the way from `current` to `wanted`, or the reason for a refusal.
+
+    The result is `wanted` itself, or a joint membership.
 
     `caught_up` are learners of `current` that may become voters. A joint change cannot turn a voter into a learner,
     because a joint entry cannot list a node as both.
@@ -28,5 +30,5 @@ def first_step(current: Membership, wanted: Membership, caught_up: frozenset[Nod
 
 
 def last_step(joint: Membership) -> Membership:
-    """The uniform membership that ends a joint one."""
+    """Return the ordinary membership that completes a joint change."""
     return Membership(voters=joint.voters, learners=joint.learners)

@@ -1,4 +1,4 @@
-"""The first election after a start waits for all nodes (docs/internals/consensus.md, "All nodes go back").
+"""Makes the first election after a start wait for all nodes (docs/internals/consensus.md, "All nodes go back").
 
 Raft lets any majority elect a leader, because a majority has every committed entry. That is not so if all nodes were
 put back to copies from different moments: two old copies would outvote the newest one. No node can tell such a copy
@@ -15,26 +15,32 @@ from iotdb_cluster.cluster.raft.state import GroupState
 from iotdb_cluster.types.identity import EntryId, NodeId
 
 WAIT_TIMEOUTS = 3
-"""The shortest wait, in maximum election timeouts. A node that runs asks for votes several times meanwhile."""
+"""The shortest wait, in maximum election timeouts. A running node asks for votes several times meanwhile."""
 
 _NO_LONGER_LOG = (Verdict.AGREE, Verdict.META_LOG_STALE, Verdict.NOT_IN_GROUP)
 
 
 class ColdStart:
-    """What a member has learned of the other logs. It lasts from the start until the member hears a leader."""
+    """Delays a member's campaign after a start until the other nodes have shown that they have no longer log.
+
+    The object lasts from the start until the member hears a leader.
+    """
 
     def __init__(self, state: GroupState, nodes: Iterable[NodeId], wait_ms: int) -> None:
-        """`nodes` are all nodes of the cluster, because the group may have other members in a newer copy."""
+        """Begin the wait.
+
+        `nodes` are all nodes of the cluster, since a newer copy of the group may have other members.
+        """
         self._state = state
         voters = frozenset() if state.membership is None else state.membership.all_voters
         self.peers = voters.union(nodes) - {state.me}
         self._shortest_wait_ms = WAIT_TIMEOUTS * state.settings.election_timeout_max_ms
         self._wait_ms = max(wait_ms, self._shortest_wait_ms)
         self._unheard = self.peers
-        """Replaced, not changed, because reports read it in other threads."""
+        """The peers that have not shown their log yet. It is replaced as a whole, because other threads read it."""
         self._ahead_since_ms: dict[NodeId, int] = {}
         self._newcomer_positions: dict[NodeId, EntryId] = {}
-        """The longer logs of candidates that this copy does not know."""
+        """The last entries of candidates that have a longer log, and that this member does not know as peers."""
         self._majority_since_ms: int | None = None
 
     def note_answer(self, peer: NodeId, verdict: Verdict) -> None:
@@ -57,9 +63,10 @@ class ColdStart:
         return Verdict.LOG_MISMATCH if request.pre and is_behind else None
 
     def _is_behind_newcomer(self, last: EntryId) -> bool:
-        """A candidate cannot ask a node that joined after its copy was taken. So this member responds for that node.
+        """Return True if a log that ends at `last` is shorter than that of a node which has joined more recently.
 
-        It does so only for one wait, because the newcomer may have stopped since.
+        A candidate cannot ask a node that joined after its copy was taken, so this member responds for that node. It
+        does so only for the length of one wait, because the newcomer may have stopped since.
         """
         return any(
             last < position and self._state.now_ms < self._ahead_since_ms[newcomer] + self._wait_ms
@@ -71,7 +78,7 @@ class ColdStart:
         self._unheard -= {peer}
 
     def allows_campaign(self) -> bool:
-        """Call this when a majority has granted a pre-vote.
+        """Return True if the member has waited long enough to campaign. Call it when a majority grants a pre-vote.
 
         The wait begins with the first majority, so a node that has long been alone waits, too. A node with a longer
         log must sit out a wait of its own, and gets more time for that.
@@ -86,5 +93,5 @@ class ColdStart:
 
     @property
     def awaited(self) -> frozenset[NodeId]:
-        """The silent nodes for which this member waits, although it has a majority. For any thread."""
+        """The silent nodes for which this member waits although it has a majority. Any thread may read it."""
         return frozenset() if self._majority_since_ms is None else self._unheard

@@ -51,7 +51,7 @@ from iotdb_cluster.types.status.links import Reluctance
 
 
 class Raft(RaftView):
-    """Entry point of the core. Only this class changes term and role.
+    """The Raft state machine of one group member, which turns events into effects. Only it changes term and role.
 
     Invariants: `_leadership` is set exactly while the role is LEADER, and `_ballot` only in other roles. `_follower`
     belongs to the current term.
@@ -71,7 +71,10 @@ class Raft(RaftView):
         now_ms: int = 0,
         stored_commit_index: LogIndex = 0,
     ) -> None:
-        """Entries up to `stored_commit_index` are never dropped. They are applied once a leader commits them again."""
+        """Create a follower from its stored state.
+
+        Entries up to `stored_commit_index` are never dropped. They are applied once a leader commits them again.
+        """
         self._state = GroupState(
             me=me,
             settings=settings,
@@ -98,28 +101,37 @@ class Raft(RaftView):
         self._reset_election_timer()
 
     def begin_log_checks(self) -> None:
-        """The cluster's format now allows `LogCheck`. A leader checks its present followers, too."""
+        """Turn on `LogCheck`, because the cluster's format now allows it.
+
+        A leader checks its present followers, too.
+        """
         self._state.checks_logs = True
         for progress in self.progress.values():
             progress.require_check()
 
     def begin_cold_start(self, nodes: Iterable[NodeId], wait_ms: int) -> None:
-        """The node has started from its disk. Until this member hears a leader, it waits for `nodes` to campaign."""
+        """Make this member's campaigns wait for `nodes` until it hears a leader, after a start from the disk."""
         self._cold_start = ColdStart(self._state, nodes, wait_ms)
 
     def set_needs_every_node(self, is_needed: bool) -> None:
-        """While other groups need every node, a voter that has lost entries gets them again instead of stopping."""
+        """Set whether other groups need every node for their majority.
+
+        While they do, a voter that has lost entries gets them again instead of being told to stop.
+        """
         self._state.needs_every_node = is_needed
 
     def set_incomplete(self, is_incomplete: bool) -> None:
-        """While the state machine of this follower has only a part of a snapshot, the member does not campaign."""
+        """Set whether this follower's state machine has only a part of a snapshot. It does not campaign meanwhile."""
         self._state.is_incomplete = is_incomplete
         if is_incomplete:
             assert self._state.role is Role.FOLLOWER
             self._ballot = None
 
     def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
-        """These nodes campaign later than others, and a leader that must go asks them last."""
+        """Set the nodes that are reluctant to lead.
+
+        They campaign later than others, and a leader that must step down asks them last.
+        """
         self._state.reluctant = nodes
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
@@ -200,7 +212,7 @@ class Raft(RaftView):
         return self._leadership
 
     def _received(self, message: Message, token: Token) -> None:
-        """Check the term of every request here, so that handlers need not."""
+        """Handle another member's request. Its term is checked here, so that the handlers need not check it."""
         if message.term < self.term:
             self._reply(token, _refusal(message, Verdict.STALE_TERM, self.term))
         elif isinstance(message, VoteRequest):
@@ -219,7 +231,7 @@ class Raft(RaftView):
                     assert_never(message)
 
     def _answered(self, peer: NodeId, message: Message, answer: Answer) -> None:
-        """An answer counts only in the term in which its call was sent."""
+        """Handle a peer's response. It counts only in the term in which the request was sent."""
         if answer.verdict is Verdict.STALE_TERM and answer.term > self.term:
             membership = self._state.membership
             if membership is not None and peer in membership.members:
@@ -241,7 +253,7 @@ class Raft(RaftView):
                 raise TypeError(f"{answer!r} is not an answer to {message!r}")
 
     def _adopt_term(self, term: Term) -> None:
-        """Take a higher term from another member. No other method does."""
+        """Adopt another member's higher term, and become a follower. No other method adopts a term."""
         self._state.save_hard_state(HardState(term))
         self._become_follower(None)
         self._follower = Follower(self._state)
@@ -292,14 +304,20 @@ class Raft(RaftView):
                 self._ask_for_votes(pre=True)
 
     def _should_let_others_go_first(self) -> bool:
-        """A reluctant member waits one more timeout before each campaign. It may be the only one that can win."""
+        """Return True if this member is reluctant to lead, and should wait one more timeout before it campaigns.
+
+        It waits only once per campaign, because it may be the only member that can win.
+        """
         state = self._state
         if state.me not in state.reluctant or self._has_let_others_go_first or state.membership is None:
             return False
         return any(state.reluctance_of(voter) < state.reluctance_of(state.me) for voter in state.membership.all_voters)
 
     def _ask_for_votes(self, *, pre: bool, handover: bool = False) -> None:
-        """Ask all voters. A real campaign (not `pre`) first begins a new term and votes for itself."""
+        """Send vote requests to all voters.
+
+        A real campaign (not `pre`) first begins a new term and votes for itself.
+        """
         state = self._state
         if not pre:
             state.save_hard_state(HardState(state.term + 1, state.me))
@@ -380,13 +398,19 @@ class Raft(RaftView):
     # ---- taking over ----
 
     def _timeout_now_received(self, message: TimeoutNow, token: Token) -> None:
-        """The leader asks this voter to take over. It no longer waits for the answer to an earlier request."""
+        """Record the leader's request that this voter take over, and decline any earlier request that still waits.
+
+        The leader no longer waits for the response to the earlier request.
+        """
         if self._offer is not None:
             self._reply(self._offer.token, HeartbeatAnswer(Verdict.META_LOG_STALE, self.term, self.last_id))
         self._offer = Offer(self._state, message, token)
 
     def _consider(self, offer: Offer) -> None:
-        """Answer the offer, unless it still waits. Voters ignore that the leader is alive if this member campaigns."""
+        """Accept or decline the leader's offer to take over, unless the decision must wait.
+
+        If this member campaigns, the voters ignore that the leader is alive.
+        """
         verdict = offer.verdict(is_stopping=self._is_stopping)
         if verdict is None:
             return
@@ -399,7 +423,7 @@ class Raft(RaftView):
     # ---- following ----
 
     def _follow(self, leader: NodeId | None) -> bool:
-        """Follow the sender. False if another member leads this term, so the sender cannot."""
+        """Accept the sender of a message as leader. Return False if another member is known to lead this term."""
         state = self._state
         if self._leadership is not None or (leader is not None and state.leader not in (None, leader)):
             return False
@@ -412,7 +436,7 @@ class Raft(RaftView):
         return True
 
     def _append_received(self, request: AppendRequest, token: Token) -> None:
-        """An append names no leader, but only the leader of its term sends one."""
+        """Handle a request to append entries. It names no leader, but only the leader of its term sends one."""
         if not self._follow(None):
             self._reply(token, AppendAnswer(Verdict.NOT_IN_GROUP, self.term))
             return
@@ -436,7 +460,7 @@ class Raft(RaftView):
     # ---- durability and snapshots ----
 
     def _persisted(self, last: EntryId) -> None:
-        """Saved state is durable and counts now, including a candidate's vote for itself."""
+        """Handle the news that the saved state is durable: commit, or count a candidate's vote for itself."""
         state = self._state
         state.note_durable(last)
         if self._leadership is not None:
@@ -447,7 +471,7 @@ class Raft(RaftView):
             self._follower.commit()
 
     def _snapshot_installed(self, last: EntryId, membership: Membership) -> None:
-        """Take a snapshot only if it reaches beyond the commit index."""
+        """Continue the log after an installed snapshot, unless it does not reach beyond the commit index."""
         state = self._state
         if last.index <= state.commit_index:
             return

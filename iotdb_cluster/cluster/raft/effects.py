@@ -15,7 +15,7 @@ from iotdb_cluster.types.membership import Membership
 
 
 class Role(Enum):
-    """A learner is a follower that does not campaign."""
+    """The role of a member in its Raft group. A learner is a follower that does not campaign."""
 
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
@@ -36,7 +36,10 @@ class SaveEntries:
 
 @value
 class SaveSnapshotPoint:
-    """The log now begins after `last`, where `membership` is in force. `drop_log` removes all later entries, too."""
+    """An effect that makes the stored log begin after `last`, where `membership` is in force.
+
+    With `drop_log`, all later entries are removed, too.
+    """
 
     last: EntryId
     membership: Membership
@@ -63,7 +66,7 @@ class Reply:
 
 @value
 class Accepted:
-    """The proposal was appended as `ids`. Its outcome is known when they are applied."""
+    """Reports that a proposal was appended as the entries `ids`. Its outcome is known when they are applied."""
 
     token: Token
     ids: tuple[EntryId, ...]
@@ -82,7 +85,7 @@ class Refusal(Enum):
 
 @value
 class Refused:
-    """The proposal or read was not accepted. `leader` is the presumed leader, if any."""
+    """Reports that a proposal or read was not accepted. `leader` is the presumed leader, if any."""
 
     token: Token
     reason: Refusal
@@ -91,7 +94,7 @@ class Refused:
 
 @value
 class Committed:
-    """Apply `entries`. They follow the last applied entry without a gap."""
+    """Reports committed `entries` that must be applied. They follow the last applied entry without a gap."""
 
     entries: tuple[Entry, ...]
 
@@ -113,7 +116,7 @@ class RoleChanged:
 
 @value
 class SendSnapshot:
-    """`to` needs compacted entries. Send it a snapshot that reaches at least `at_least`."""
+    """Asks for a snapshot that reaches at least `at_least` to be sent to `to`, which needs compacted entries."""
 
     to: NodeId
     at_least: LogIndex
@@ -121,9 +124,9 @@ class SendSnapshot:
 
 @value
 class PeerRegressed:
-    """`peer` lost entries that it had acknowledged, so its disk is an old copy.
+    """Reports that `peer` has lost entries that it had acknowledged, so its disk is an old copy.
 
-    This leader sends it no more entries, unless the group has no majority without it: then it `is_refilled`.
+    This leader sends it no more entries, unless the group has no majority without it. Then `is_refilled` is set.
     """
 
     peer: NodeId
@@ -134,7 +137,7 @@ class PeerRegressed:
 
 @value
 class PeerDiverged:
-    """`peer` has committed entries that the majority has lost. This leader tells it to stop."""
+    """Reports that `peer` has committed entries that the majority has lost. This leader tells it to stop."""
 
     peer: NodeId
 

@@ -22,7 +22,7 @@ class Ballot:
 
 
 class LeaderWatch:
-    """When this member last heard from a live leader, and since when it has none.
+    """Tracks when this member last heard from a live leader, and since when it has had none.
 
     `leaderless_since_ms` is valid while `heard_at_ms` is None.
     """
@@ -33,12 +33,12 @@ class LeaderWatch:
         self.has_heard_leader = False
 
     def heard(self, now_ms: int) -> None:
-        """A leader of the current term called, or this member leads with a quorum."""
+        """Record that a leader of the current term has called, or that this member leads with a quorum."""
         self.heard_at_ms = now_ms
         self.has_heard_leader = True
 
     def lost(self, now_ms: int, grace_ms: int) -> None:
-        """The last leader stepped down, or was silent for longer than `grace_ms`."""
+        """Record that the last leader has stepped down, or was silent for longer than `grace_ms`."""
         if self.heard_at_ms is not None:
             self.leaderless_since_ms = min(now_ms, self.heard_at_ms + grace_ms)
             self.heard_at_ms = None
@@ -47,13 +47,13 @@ class LeaderWatch:
         return self.heard_at_ms is not None and now_ms - self.heard_at_ms < grace_ms
 
     def lost_within(self, now_ms: int, grace_ms: int, window_ms: int) -> bool:
-        """True for `window_ms` after the leader counts as lost."""
+        """Return True if the leader was lost less than `window_ms` ago. Silence counts as a loss after `grace_ms`."""
         since = self.leaderless_since_ms if self.heard_at_ms is None else self.heard_at_ms + grace_ms
         return since <= now_ms < since + window_ms
 
 
 def refusal_before_term(state: GroupState, watch: LeaderWatch, request: VoteRequest) -> Verdict | None:
-    """Refuse requests whose term must not be adopted; None for other requests.
+    """Return the refusal for a vote request whose term must not be adopted, or None for any other request.
 
     Otherwise a removed or isolated node could depose a healthy leader with its high term.
     """
@@ -67,7 +67,7 @@ def refusal_before_term(state: GroupState, watch: LeaderWatch, request: VoteRequ
 
 
 def _is_known(state: GroupState, candidate: NodeId) -> bool:
-    """True for members of the newest and of the committed membership. Without a membership, every node may be one."""
+    """Return True if the candidate is in the newest or the committed membership, or if there is none yet."""
     membership, committed = state.membership, state.committed_membership
     if membership is None or candidate in membership.members:
         return True

@@ -8,12 +8,12 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
 Token = object
-"""Identifies whoever waits for an answer. The core only hands it back."""
+"""An opaque value that identifies whoever waits for a response. The core only hands it back."""
 
 
 @value
 class Tick:
-    """Time has passed. Due at `Raft.next_deadline_ms`; an earlier one is harmless."""
+    """The event that time has passed. It is due at `Raft.next_deadline_ms`; an earlier one is harmless."""
 
 
 @value
@@ -43,7 +43,7 @@ class CallFailed:
 
 @value
 class BytesMoved:
-    """A call of the leader of `term` to `peer`, with entries or a snapshot, has moved so many bytes so far."""
+    """Reports how many bytes of entries or a snapshot the leader of `term` has sent to `peer` in a call so far."""
 
     peer: NodeId
     term: Term
@@ -60,14 +60,14 @@ class Propose:
 
 @value
 class ReadIndex:
-    """A strong read asks for the commit index. Answered by `ReadConfirmed` or `Refused`."""
+    """Asks for the commit index on behalf of a strong read. It is answered by `ReadConfirmed` or `Refused`."""
 
     token: Token
 
 
 @value
 class Persisted:
-    """All effects so far that save something are durable, up to and including the entry `last`."""
+    """Reports that everything saved so far is durable, up to and including the entry `last`."""
 
     last: EntryId
 
@@ -94,12 +94,12 @@ class TransferLeadership:
 
 @value
 class PrepareStop:
-    """This node stops soon. The member hands over if it leads, and does not campaign or take over any more."""
+    """Announces that this node will stop soon. The member hands over if it leads, and no longer seeks to lead."""
 
 
 @value
 class SnapshotSent:
-    """The snapshot requested by `SendSnapshot` reached up to `last`. `ok` if the peer installed it."""
+    """Reports the end of a `SendSnapshot`. The snapshot reached up to `last`, and `ok` says the peer installed it."""
 
     peer: NodeId
     last: EntryId
@@ -116,14 +116,17 @@ class SnapshotInstalled:
 
 @value
 class CommitReported:
-    """Another member knows that these entries are committed. It needs them for its damaged or incomplete files."""
+    """Reports the entries that another member knows to be committed.
+
+    That member needs them applied here, to repair its damaged or incomplete files.
+    """
 
     committed: CommittedHistory
 
 
 @value
 class Compact:
-    """The state machine holds everything up to `upto` durably, so the log may drop it."""
+    """Allows the log to drop its entries up to `upto`, because the state machine holds them durably."""
 
     upto: LogIndex
 

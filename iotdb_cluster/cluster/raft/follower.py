@@ -12,7 +12,7 @@ _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
 
 class Follower:
-    """A follower's record of the leader of one term. Each new term needs a new object."""
+    """Appends and commits entries as a follower of one term's leader. Each new term needs a new object."""
 
     def __init__(self, state: GroupState) -> None:
         self._state = state
@@ -21,7 +21,9 @@ class Follower:
         self._has_diverged = False
 
     def check_log(self, check: LogCheck) -> Verdict:
-        """Compare this log with the leader's history. Raise an `UnfitReplica` if the log confirms the leader's notice.
+        """Compare this log with the leader's history, and return the verdict.
+
+        Raises an `UnfitReplica` if the log confirms the leader's notice that it has diverged or lost entries.
 
         A contradiction alone stops nobody. The leader may be the one whose entries the majority has lost.
         """
@@ -65,11 +67,11 @@ class Follower:
         return Verdict.AGREE
 
     def forget_acknowledged(self) -> None:
-        """A snapshot replaced the log, so acknowledged entries may be gone."""
+        """Forget which entries were acknowledged, because a snapshot has replaced the log and they may be gone."""
         self.acknowledged = 0
 
     def _refusal_of(self, entries: tuple[Entry, ...]) -> Verdict | None:
-        """Refuse entries that would replace committed ones, or that differ from those with the same ids."""
+        """Return a refusal if the entries would replace committed ones, or differ from those with the same ids."""
         state, log = self._state, self._state.log
         if not entries or entries[0].index > log.last_index:
             return None
@@ -104,7 +106,10 @@ class Follower:
         return min(max(self.acknowledged, own), state.log.last_index)
 
     def commit(self) -> None:
-        """Commit the least of the heard, matched and durable index. Call it whenever one of them has grown."""
+        """Commit up to the smallest of the leader's commit index, the matched index and the durable index.
+
+        Call it whenever one of them has grown.
+        """
         index = min(self.heard_commit, self.matched, self._state.durable_index)
         if index > self._state.commit_index:
             self._state.commit_to(index)

@@ -1,4 +1,4 @@
-"""When a leader sends one peer its next heartbeat."""
+"""Decides when a leader sends the next heartbeat to one peer."""
 
 from iotdb_cluster.cluster.raft.messages import Heartbeat
 from iotdb_cluster.types.helpers.frozen import value
@@ -24,7 +24,7 @@ class Heartbeats:
 
     def __init__(self) -> None:
         self.commit_told: LogIndex = -1
-        """The commit index in the last heartbeat."""
+        """The commit index that the last heartbeat carried."""
         self.acked_round = 0
         """The newest round of reads for which the peer has confirmed this leader."""
         self._round_asked = 0
@@ -40,7 +40,9 @@ class Heartbeats:
     def due_at_ms(
         self, commit_index: LogIndex, asked_round: int, commit_interval_ms: int, *, commit_not_before_ms: int
     ) -> int | None:
-        """When to send the next heartbeat; None while one is in flight, or after a failure until the next interval.
+        """Return the time at which to send the next heartbeat, or None if none is due.
+
+        None is due while one is in flight, or after a failure until the next interval.
 
         Regular heartbeats and waiting reads are due at once. A new commit index is sent at most once in
         `commit_interval_ms`, so that one heartbeat covers many entries.
@@ -65,7 +67,7 @@ class Heartbeats:
         self._round_asked = message.round
 
     def take(self, message: Heartbeat) -> InflightHeartbeat | None:
-        """Remove and return the call of `message`; None if it does not count any more."""
+        """Remove and return the in-flight record of `message`, or return None if that heartbeat no longer counts."""
         call = self._inflight
         if call is None or call.message is not message:
             return None
@@ -77,5 +79,5 @@ class Heartbeats:
         self.acked_round = max(self.acked_round, message.round)
 
     def note_failed(self) -> None:
-        """The peer has not answered, or has refused this leader."""
+        """Record that the peer has not responded, or has refused this leader."""
         self._has_failed = True

@@ -16,7 +16,7 @@ _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
 
 class RaftLog:
-    """Entries after a snapshot point, and the memberships among them.
+    """The in-memory Raft log of a group: the entries after a snapshot point, and the memberships among them.
 
     Invariants: indexes are contiguous from `snapshot.index + 1`; terms never decrease; `last_id` is the last entry's
     id, or the snapshot point if there is none. Entry objects are shared with the journal.
@@ -88,7 +88,7 @@ class RaftLog:
         return self.term_at(entry_id.index) == entry_id.term
 
     def id_at(self, index: LogIndex) -> EntryId:
-        """The id of an entry that the log must know."""
+        """Return the id of the entry at `index`. Raises `LogDiverged` if the log does not have it."""
         term = self.term_at(index)
         if term is None:
             raise LogDiverged(f"entry {index} is not in the log, which holds {self.first_index} to {self.last_index}")
@@ -102,7 +102,7 @@ class RaftLog:
         return tuple(self._entries[first - base : last - base + 1])
 
     def entries_within(self, first: LogIndex, last: LogIndex, *, max_bytes: int, max_entries: int) -> tuple[Entry, ...]:
-        """Like `entries` with limits, but at least one entry if there is one."""
+        """Return the entries from `first` to `last` that fit the limits, but at least one if there is one."""
         start = first - self.snapshot.index - 1
         stop = min(last - self.snapshot.index, start + max_entries)
         totals = self._total_bytes
@@ -179,7 +179,9 @@ class RaftLog:
         self.history = self.history[max(0, compacted_terms - HISTORY_MAX_TERMS) :]
 
     def install(self, point: EntryId, membership: Membership, history: History = ()) -> bool:
-        """Begin after a snapshot from another member. If the log lacks its last entry, drop all entries: True.
+        """Make the log begin after another member's snapshot, which ends at `point`.
+
+        If the log lacks the entry `point`, all entries are dropped, and the result is True.
 
         `history` is that of the other member, as far as it is known.
         """

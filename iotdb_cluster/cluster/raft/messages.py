@@ -21,16 +21,19 @@ class Verdict(IntEnum):
     LEADER_STILL_ONLINE = -8
     NOT_IN_GROUP = -11
     DIVERGED = -20
-    """Ours, from format 5 on: the leader's log contradicts entries that the follower must keep."""
+    """The leader's log contradicts entries that the follower must keep. This is our extension, from format 5 on."""
     WRITTEN_TWICE = -21
-    """Ours, from format 5 on: the follower has another entry of the leader's own term at the same index."""
+    """The follower has a different entry of the leader's own term at the same index.
+
+    This is our extension, from format 5 on.
+    """
     STALE_TERM = 0
     """The sender's term is behind. On the wire the answer is then the receiver's term (>= 0)."""
 
 
 @value
 class VoteRequest:
-    """RequestVote. `last` is the candidate's last entry in this group's log.
+    """A candidate's request for a vote (Raft's RequestVote). `last` is its last entry in this group's log.
 
     `pre`: a pre-vote. It changes nothing, and `term` is the term that the candidate would begin.
     `handover`: the leader told the candidate to campaign, so LEADER_STILL_ONLINE and META_LOG_STALE do not apply.
@@ -47,7 +50,7 @@ class VoteRequest:
 
 @value
 class VoteAnswer:
-    """`term` is the voter's."""
+    """The response to a `VoteRequest`. `term` is the voter's term."""
 
     verdict: Verdict
     term: Term
@@ -55,7 +58,10 @@ class VoteAnswer:
 
 @value
 class AppendRequest:
-    """AppendEntries: at least one entry after `prev`. The interface carries no leader and no commit index."""
+    """A leader's request to append at least one entry after `prev` (Raft's AppendEntries).
+
+    The interface carries no leader and no commit index.
+    """
 
     term: Term
     prev: EntryId
@@ -64,7 +70,10 @@ class AppendRequest:
 
 @value
 class AppendAnswer:
-    """AGREE: all entries of the request are durable in the follower's log. `term` is the follower's."""
+    """The response to an `AppendRequest`. `term` is the follower's term.
+
+    AGREE means that all entries of the request are durable in the follower's log.
+    """
 
     verdict: Verdict
     term: Term
@@ -87,7 +96,10 @@ class LogCheck:
 
 @value
 class Heartbeat:
-    """The leader is alive and has committed up to `commit_index`. `round` is the leader's own counter, never sent."""
+    """A leader's message that it is alive and has committed up to `commit_index`.
+
+    `round` is the leader's own counter, which is never sent.
+    """
 
     term: Term
     leader: NodeId
@@ -98,9 +110,10 @@ class Heartbeat:
 
 @value
 class HeartbeatAnswer:
-    """AGREE: the sender is accepted as leader, and `last` is the follower's last entry.
+    """The response to a `Heartbeat` or a `TimeoutNow`.
 
-    It also answers `TimeoutNow`. There AGREE means that the follower accepts, and META_LOG_STALE that it lags.
+    For a heartbeat, AGREE means that the sender is accepted as leader, and `last` is the follower's last entry. For
+    `TimeoutNow`, AGREE means that the follower accepts, and META_LOG_STALE that it lags.
     """
 
     verdict: Verdict

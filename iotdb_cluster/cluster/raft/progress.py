@@ -68,7 +68,7 @@ class Progress:
     def __init__(self, *, next_index: LogIndex, now_ms: int, voter_since: LogIndex | None) -> None:
         self.flow = Flow.PROBING
         self.match_index: LogIndex = 0
-        """The peer holds the leader's log durably up to here. Only the answer to an append proves that."""
+        """The index up to which the peer durably holds the leader's log. Only the response to an append proves that."""
         self.next_index = next_index
         """The first entry of the next append."""
         self.expects_match = False
@@ -78,7 +78,7 @@ class Progress:
         self.appends: list[InflightAppend] = []
         self.append_sent_ms = 0
         self.spare_until_ms: int | None = None
-        """The last quorum did not need this peer, so new entries are collected for it until then."""
+        """The time until which new entries are collected for this peer, because the last quorum did not need it."""
         self.last_contact_ms = now_ms
         """When the peer last answered as a follower of this leader."""
         self.advanced_at_ms = now_ms
@@ -87,11 +87,11 @@ class Progress:
         self.standing = Standing(voter_since)
         self.catch_up = CatchUp(now_ms)
         self._furthest_bytes = 0
-        """The most that any attempt has moved since the peer last acknowledged something new."""
+        """The most bytes that any attempt has sent since the peer last acknowledged something new."""
         self._retry_at_ms = now_ms
-        """The end of the pause of PAUSED."""
+        """The earliest time at which the state PAUSED may end."""
         self._backoff = 1
-        """So many entries the next mismatch leads back."""
+        """The number of entries by which the next mismatch moves `next_index` back."""
 
     @property
     def has_regressed(self) -> bool:
@@ -120,7 +120,10 @@ class Progress:
         self.flow = Flow.SNAPSHOT
 
     def note_bytes_moved(self, moved_bytes: int, now_ms: int) -> None:
-        """A call with entries or a snapshot has moved so many bytes. A repetition counts only where it gets further."""
+        """Record how many bytes a call with entries or a snapshot has sent so far.
+
+        A repeated call counts as progress only once it gets further than the earlier attempts.
+        """
         if moved_bytes > self._furthest_bytes:
             self._furthest_bytes = moved_bytes
             self.advanced_at_ms = now_ms
@@ -128,7 +131,7 @@ class Progress:
     # ---- outcomes of appends ----
 
     def take_append(self, message: AppendRequest) -> InflightAppend | None:
-        """Remove and return the call of `message`; None if it does not count any more.
+        """Remove and return the in-flight record of `message`, or return None if that append no longer counts.
 
         Calls are compared by identity: an answer from before the peer left and came back must not count for its new
         replica.
@@ -140,7 +143,7 @@ class Progress:
         return None
 
     def note_match(self, index: LogIndex, now_ms: int) -> bool:
-        """The peer holds the leader's log durably up to `index`. True if it did not before."""
+        """Record that the peer durably holds the leader's log up to `index`. Return True if that is new."""
         if self.flow is not Flow.SNAPSHOT:
             self.flow = Flow.STREAMING
         self.expects_match = True
@@ -153,7 +156,7 @@ class Progress:
         return True
 
     def note_mismatch(self, message: AppendRequest, log: RaftLog) -> None:
-        """The peer lacks `message.prev`. Go back, twice as far each time."""
+        """Move `next_index` back because the peer lacks `message.prev`, twice as far with each mismatch."""
         tried = message.prev.index
         was_streaming = self.flow is Flow.STREAMING
         if was_streaming:
@@ -172,7 +175,7 @@ class Progress:
         self._backoff *= 2
 
     def note_append_failed(self, message: AppendRequest, retry_at_ms: int) -> None:
-        """The outcome of an append is unknown. Send its entries again after a pause."""
+        """Record that the outcome of an append is unknown, so that its entries are sent again after a pause."""
         self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
         if self.flow is not Flow.SNAPSHOT:
             self._pause(retry_at_ms)
@@ -180,7 +183,10 @@ class Progress:
     # ---- outcomes of snapshots ----
 
     def note_snapshot(self, last: EntryId, log: RaftLog, sendable: LogIndex, now_ms: int) -> None:
-        """The peer installed a snapshot up to `last`. The next append shows whether its log continues there."""
+        """Record that the peer has installed a snapshot up to `last`.
+
+        The next append shows whether its log continues there.
+        """
         self.flow = Flow.PROBING
         self._backoff = 1
         if last.index > self.installed_index:
@@ -194,12 +200,12 @@ class Progress:
     # ---- outcomes of heartbeats ----
 
     def note_hint(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
-        """The peer's last entry, from the answer to a heartbeat. Used while nothing matches yet."""
+        """Use the peer's last entry, from a heartbeat's response, to guess `next_index` while nothing matches yet."""
         if self.match_index == 0 and self.flow is not Flow.STREAMING and last.index >= self.installed_index:
             self._continue_after(last, log, sendable)
 
     def end_pause_if_over(self, now_ms: int) -> None:
-        """The peer has answered a heartbeat, so an append may reach it, too."""
+        """Resume probing if the pause is over. The peer has answered a heartbeat, so an append may reach it, too."""
         if self.flow is Flow.PAUSED and now_ms >= self._retry_at_ms:
             self.flow = Flow.PROBING
 
@@ -209,7 +215,10 @@ class Progress:
         self.heartbeats.make_due()
 
     def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
-        """The peer lost acknowledged entries and does not count any more. Unless it is told, it gets no more calls."""
+        """Record that the peer has lost acknowledged entries, so that it no longer counts for a quorum.
+
+        With `is_told`, heartbeats tell it so. Otherwise it gets no more calls.
+        """
         if is_told:
             self.require_check()
         self.standing.acknowledged_before = acknowledged

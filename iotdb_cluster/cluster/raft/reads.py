@@ -38,14 +38,14 @@ class ReadQueue:
         return len(self._waiting)
 
     def add(self, token: Token, index: LogIndex, now_ms: int) -> None:
-        """Wait for the next round, and until `index` is committed."""
+        """Queue a read, which waits for the next round of heartbeats and until `index` is committed."""
         if self._is_closed or self.round == 0:
             self.round += 1
             self._is_closed = False
         self._waiting.append(PendingRead(token, self.round, index, now_ms))
 
     def heartbeat_sent(self) -> None:
-        """A heartbeat of the current round was sent, so later reads need another round."""
+        """Close the current round, because one of its heartbeats was sent. Later reads need another round."""
         self._is_closed = True
 
     @property

@@ -37,7 +37,7 @@ _MEMBERSHIP = int(EntryKind.MEMBERSHIP)
 
 
 class Appended(NamedTuple):
-    """The entries up to `last_index` were appended by `at_ms`."""
+    """A record that the entries up to `last_index` had been appended by the time `at_ms`."""
 
     last_index: LogIndex
     at_ms: int
@@ -67,9 +67,12 @@ class Leadership:
         self._must_step_down = False
         self._next_beat_ms = state.now_ms
         self.first_own_index: LogIndex = 0
-        """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
+        """The index of this term's first entry. Earlier entries, and reads, must wait until it is committed."""
         self._uncommitted: deque[Appended] = deque()
-        """Oldest first, and at most one for each millisecond. They show a leader that commits nothing."""
+        """When the uncommitted entries were appended, oldest first, with at most one record per millisecond.
+
+        These records reveal a leader that commits nothing.
+        """
         self.advanced_at_ms = state.now_ms
         """When a quorum last got closer to holding the next entry that waits. Each tick updates it."""
         if state.is_bootstrapped:
@@ -80,7 +83,10 @@ class Leadership:
         self._recall_peers()
 
     def _recall_peers(self) -> None:
-        """Begin with what this member knew when it last led. Otherwise a peer could forget entries between terms."""
+        """Restore what this member knew about its peers when it last led.
+
+        Otherwise a peer could lose entries between two terms without being noticed.
+        """
         for peer, progress in self.progress.items():
             record = self._state.peer_records.get(peer)
             if record is None:
@@ -93,7 +99,7 @@ class Leadership:
 
     @property
     def is_over(self) -> bool:
-        """This member must step down: it lost its quorum, commits nothing, or left the group."""
+        """True if this leader must step down, because it has lost its quorum, commits nothing, or left the group."""
         return self._must_step_down or self.transfer.is_over
 
     # ---- proposals and reads ----
@@ -252,7 +258,10 @@ class Leadership:
             progress.note_append_failed(message, self._retry_at_ms())
 
     def bytes_moved(self, peer: NodeId, moved_bytes: int) -> None:
-        """This is no contact: the system of a process that hangs takes bytes, too."""
+        """Record that a call to a peer is still transferring bytes.
+
+        This does not count as contact, because the operating system of a hanging process accepts bytes, too.
+        """
         progress = self.progress.get(peer)
         if progress is not None:
             progress.note_bytes_moved(moved_bytes, self._state.now_ms)
@@ -261,11 +270,11 @@ class Leadership:
         return self._state.now_ms + self._state.settings.heartbeat_interval_ms
 
     def _is_spare(self, peer: NodeId, progress: Progress, index: LogIndex) -> bool:
-        """True if a voter answers an append that a quorum held without it."""
+        """Return True if a voter has acknowledged an append that a quorum had already committed without it."""
         return progress.flow is Flow.STREAMING and self._is_voter(peer) and index <= self._state.commit_index
 
     def heartbeat_answered(self, peer: NodeId, message: Heartbeat, answer: HeartbeatAnswer) -> None:
-        """AGREE confirms this leader for the reads of `message.round` and earlier rounds.
+        """Handle the response to a heartbeat. AGREE confirms this leader for the reads up to `message.round`.
 
         The peer's last entry proves no match, because it may not be durable yet. It only shows where to continue, or
         that the peer lost acknowledged entries.
@@ -303,7 +312,7 @@ class Leadership:
         self._confirm_reads()
 
     def _regressed(self, peer: NodeId, progress: Progress, acknowledged: LogIndex, found: LogIndex) -> None:
-        """The peer lacks entries that it had acknowledged.
+        """Handle a peer that lacks entries which it had acknowledged.
 
         A voter that lost entries has an old copy of its disk, so the leader stops counting it, and tells it to stop.
         But a group that has no majority without this voter could never replace it. There it gets its entries again.
@@ -320,16 +329,16 @@ class Leadership:
             state.emit(PeerRegressed(peer, acknowledged, found))
 
     def _must_have(self, peer: NodeId, progress: Progress, acknowledged: LogIndex) -> bool:
-        """False if the peer may have dropped the replica that acknowledged these entries.
+        """Return True if the peer must still have the entries that it acknowledged.
 
-        That holds for a learner, and for a new voter that has not acknowledged the membership which made it one: as a
-        learner it received committed entries only.
+        A learner may have dropped the replica that acknowledged them. So may a new voter that has not acknowledged the
+        membership which made it one: as a learner it received committed entries only.
         """
         voter_since = progress.standing.voter_since
         return self._is_voter(peer) and voter_since is not None and acknowledged >= voter_since
 
     def _diverged(self, peer: NodeId, progress: Progress) -> None:
-        """The peer refuses this leader's history. It must stop only if a majority has that history.
+        """Handle a peer that refuses this leader's history. The peer must stop only if a majority has that history.
 
         So all peers are checked again. The majority may have gone another way while this leader stood still.
         """
@@ -363,7 +372,7 @@ class Leadership:
         self.transfer.answered(message, answer)
 
     def snapshot_sent(self, event: SnapshotSent) -> None:
-        """A snapshot was installed or failed. Only the answer to the next append proves a match."""
+        """Handle the success or failure of a snapshot. Only the response to the next append proves a match."""
         progress = self.progress.get(event.peer)
         if progress is None or progress.flow is not Flow.SNAPSHOT:
             return
@@ -441,7 +450,10 @@ class Leadership:
         return self._state.durable_index if voter == self._state.me else self.progress[voter].match_index
 
     def _continue_change(self) -> None:
-        """Append the uniform membership after the joint one is committed. Hand over if it excludes this leader."""
+        """Continue a committed membership change: append the final membership after a joint one.
+
+        If the final membership excludes this leader, it begins to hand over.
+        """
         state = self._state
         membership = state.log.membership
         if membership is None or state.log.membership_index > state.commit_index or not self.has_committed_own_term:
@@ -491,9 +503,10 @@ class Leadership:
         self.transfer.tick()
 
     def _note_advance(self) -> None:
-        """Find the latest time since which each member of some quorum has got further, or needs nothing more.
+        """Update `advanced_at_ms`, the last time at which a quorum made progress towards the next commit.
 
-        So a transfer to a learner or to a minority excuses no stall, and none excuses the leader's own disk.
+        Each member of that quorum must have made progress since then, or need nothing more. So a transfer to a learner
+        or to a minority excuses no stall, and no transfer excuses the leader's own disk.
         """
         state = self._state
         awaited = max(state.commit_index + 1, self.first_own_index)
@@ -507,7 +520,7 @@ class Leadership:
                 return
 
     def _is_stalled(self) -> bool:
-        """True if entries have waited for long, and nothing has moved for them. A disk hangs, or a link loses them."""
+        """Return True if entries have waited too long without progress, as when a disk hangs or a link drops them."""
         if not self._uncommitted:
             return False
         silent_since_ms = max(self._uncommitted[0].at_ms, self.advanced_at_ms)
@@ -523,7 +536,7 @@ class Leadership:
         return peer in self._voters
 
     def end(self) -> None:
-        """This member no longer leads. Refuse all pending reads, and remember the peers."""
+        """End the leadership: refuse all pending reads, and remember the state of the peers for a later term."""
         state = self._state
         if state.checks_logs:
             # Another leader may replace acknowledged entries, but not committed ones.

@@ -1,4 +1,4 @@
-"""Which appends, heartbeats and snapshots a leader sends, and when."""
+"""Decides which appends, heartbeats and snapshots a leader sends, and when."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -14,7 +14,7 @@ from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 SPARE_MAX_BYTES = 64 * 1024
-"""The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
+"""The most bytes that are collected for a voter that the quorum does not need. Larger calls gain nothing."""
 
 _Requests = dict[tuple[LogIndex, LogIndex], AppendRequest]
 """The appends of one step, by their first index and their last allowed index."""
@@ -37,15 +37,18 @@ class Sender:
         self._transfer = transfer
         self._is_voter = is_voter
         self._urgent_index: LogIndex = 0
-        """Entries up to here and their commit are not delayed: a strong read needs them, or they are no plans."""
+        """The index up to which entries and the news of their commit are sent without delay.
+
+        A strong read needs these entries, or they include one that is not a plan.
+        """
         self._appended_at_ms: int | None = None
         self._burst_until_ms = 0
-        """Entries follow each other closely until then. Meanwhile, only regular heartbeats carry the commit index."""
+        """The end of the present burst of appends. Until then, only regular heartbeats carry the commit index."""
         self.next_delayed_ms = state.now_ms
         """When to send a delayed call: a new commit index, or the entries for a spare voter."""
 
     def note_appended(self, entries: Sequence[Entry]) -> None:
-        """Only plans may be delayed, so mark any other entry as urgent. Also notice a burst of appends."""
+        """Record newly appended entries: mark all but plans as urgent, and notice a burst of appends."""
         state, now_ms = self._state, self._state.now_ms
         for entry in entries:
             if entry.kind not in PLAN_FORMATS:
@@ -114,7 +117,10 @@ class Sender:
             self.next_delayed_ms = min(self.next_delayed_ms, until_ms)
 
     def sendable(self, peer: NodeId) -> LogIndex:
-        """Learners get committed entries only: if their logs outran the voters', they could block elections."""
+        """Return the last index that a peer may be sent.
+
+        Learners get committed entries only: if their logs outran those of the voters, they could block elections.
+        """
         return self._state.log.last_index if self._is_voter(peer) else self._state.commit_index
 
     def _send_appends(self, peer: NodeId, progress: Progress, requests: _Requests) -> None:

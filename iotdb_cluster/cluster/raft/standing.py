@@ -1,4 +1,4 @@
-"""Whether a leader can trust the log of one peer (docs/internals/consensus.md, "Old copies")."""
+"""Tracks whether a leader can trust the log of one peer (docs/internals/consensus.md, "Old copies")."""
 
 from enum import Enum, auto
 
@@ -11,9 +11,9 @@ class Agreement(Enum):
 
     UNDISPUTED = auto()
     REFUSED = auto()
-    """The peer has answered DIVERGED. Which of the two is wrong is open until the other peers are checked again."""
+    """The peer has answered DIVERGED. Whether it or the leader is wrong is open until the other peers are checked."""
     DIVERGED = auto()
-    """A majority has accepted the history since then. The peer is told so, and stops."""
+    """A majority has accepted the leader's history since the peer refused it. The peer is told so, and stops."""
 
 
 @value
@@ -38,12 +38,15 @@ class Standing:
         self.voter_since = voter_since
         """Index of the membership that made the peer a voter; None for a learner, which may drop its replica."""
         self.acknowledged_before: LogIndex = 0
-        """What the peer acknowledged in an earlier term, or before it regressed. It must still have these entries."""
+        """The last index that the peer acknowledged in an earlier term, or before it lost entries.
+
+        It must still have the entries up to this index.
+        """
         self.has_regressed = False
         """The peer has lost acknowledged entries, and counts for no quorum."""
         self.agreement = Agreement.UNDISPUTED
         self.is_checked = True
-        """While false, each heartbeat carries a `LogCheck`."""
+        """Whether the peer has compared its log with the leader's. Until then, each heartbeat carries a `LogCheck`."""
 
     @property
     def has_diverged(self) -> bool:
@@ -51,15 +54,18 @@ class Standing:
 
     @property
     def may_get_entries(self) -> bool:
-        """This holds for snapshots, too. Either would overwrite the evidence."""
+        """True if the leader may send the peer entries or a snapshot.
+
+        An unchecked or regressed peer gets neither, because that would overwrite the evidence.
+        """
         return self.is_checked and not self.has_regressed
 
     @property
     def may_get_heartbeats(self) -> bool:
-        """A regressed peer gets only those that tell it so."""
+        """True if the leader may send the peer heartbeats. A regressed peer gets only those that tell it so."""
         return not (self.has_regressed and self.is_checked)
 
     def note_accepted(self) -> None:
-        """The peer has agreed to a `LogCheck`."""
+        """Record that the peer has agreed to a `LogCheck`."""
         self.is_checked = True
         self.agreement = Agreement.UNDISPUTED

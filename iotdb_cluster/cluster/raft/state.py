@@ -58,9 +58,9 @@ class GroupState:
         self.needs_every_node = False
         """True if other groups would lose their majority for good if the node of a voter stopped."""
         self.reluctant: Mapping[NodeId, Reluctance] = {}
-        """The nodes that should leave the leading to others, maybe including this one. Safety never depends on it."""
+        """The nodes that should let others lead, possibly including this one. Safety never depends on this."""
         self.leader_history: History = ()
-        """From the last `LogCheck`. A snapshot does not carry the history of its entries."""
+        """The leader's history from its last `LogCheck`. It is kept because a snapshot does not carry a history."""
         self.peer_records: dict[NodeId, PeerRecord] = {}
         """What this member knew of its peers when it last stepped down."""
         self.context = ContextChanged(BEFORE_FIRST, BEFORE_FIRST)
@@ -80,7 +80,7 @@ class GroupState:
 
     @property
     def kept_index(self) -> LogIndex:
-        """The last entry that this member must never drop. After a start, it is ahead of `commit_index`."""
+        """The index of the last entry that this member must never drop. After a start, it exceeds `commit_index`."""
         return max(self.commit_index, self._stored_commit_index)
 
     @property
@@ -99,7 +99,7 @@ class GroupState:
         return self._is_bootstrapped
 
     def note_bootstrap(self) -> None:
-        """Set `is_bootstrapped` for good. A second entry proves that the first one was committed."""
+        """Set `is_bootstrapped` for good if the first entry is committed. A second entry proves that it was."""
         if not self._is_bootstrapped and (self.commit_index >= 1 or self.log.last_index >= 2):
             self._is_bootstrapped = True
 
@@ -118,17 +118,23 @@ class GroupState:
 
     @property
     def has_reached_mark(self) -> bool:
-        """False while a recreated replica lacks entries that this node once had."""
+        """False while a recreated replica lacks entries that this node once had, otherwise True."""
         return self.mark is None or self.log.last_id >= self.mark.last
 
     @property
     def voting_position(self) -> EntryId:
-        """The position that votes compare: the last entry, or the mark while that is newer."""
+        """The log position that elections compare: the last entry, or an earlier replica's last entry if that is
+        newer.
+        """
         return self.log.last_id if self.mark is None else max(self.log.last_id, self.mark.last)
 
     @property
     def may_campaign(self) -> bool:
-        """True for voters, and for other members until they know that the newest membership is committed."""
+        """True if this member may start an election.
+
+        That holds for voters, and for other members until they know that the newest membership is committed. It never
+        holds while the member lacks part of a snapshot, or entries that it once had.
+        """
         if self.membership is None or self.is_incomplete or not self.has_reached_mark:
             return False
         return self.is_voter or self.log.membership_index > self.commit_index
@@ -158,7 +164,7 @@ class GroupState:
             self._save_from = min(self._save_from, index)
 
     def note_durable(self, last: EntryId) -> None:
-        """The log is durable up to `last`, unless that entry was replaced since."""
+        """Record that the log is durable up to `last`, unless that entry has been replaced since."""
         if last.index > self.durable_index and self.log.contains(last):
             self.durable_index = last.index
 
@@ -191,7 +197,7 @@ class GroupState:
             raise EntriesContradicted(self.kept_index)
 
     def install(self, last: EntryId, membership: Membership) -> bool:
-        """Begin at a snapshot: everything up to `last` is committed, durable and applied.
+        """Make the log begin after a snapshot, so that everything up to `last` is committed, durable and applied.
 
         True if all entries were dropped, because the log lacked the snapshot's last entry.
         """
@@ -224,7 +230,7 @@ class GroupState:
 
 
 def _first_hard_state(log: RaftLog, saved: HardState, mark: LeftMark | None) -> HardState:
-    """The saved term and vote, unless the log or an earlier replica's mark is ahead."""
+    """Return the saved term and vote, or newer ones if the log or an earlier replica's mark is ahead."""
     # A crash may keep entries of a term but lose the term itself. This member had not answered in that term yet.
     if saved.term < log.last_id.term:
         saved = HardState(log.last_id.term)

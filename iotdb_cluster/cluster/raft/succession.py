@@ -14,12 +14,15 @@ META_WAIT_MS = 100
 
 
 def meta_wait_ms(settings: RaftSettings) -> int:
-    """How long a target waits for its meta log. A leader that must go has time to try three targets."""
+    """Return how long the target of a hand-over may wait for its meta log to catch up.
+
+    The wait leaves a leader that must step down enough time to try three targets.
+    """
     return min(META_WAIT_MS, settings.transfer_timeout_ms // 4)
 
 
 class Offer:
-    """A `TimeoutNow` that this member has not answered yet."""
+    """A leader's request to take over (`TimeoutNow`) that this member has not answered yet."""
 
     def __init__(self, state: GroupState, message: TimeoutNow, token: Token) -> None:
         self._state = state
@@ -29,7 +32,7 @@ class Offer:
         self._last = state.log.last_id
 
     def verdict(self, *, is_stopping: bool) -> Verdict | None:
-        """The answer, or None while this member waits for its meta log."""
+        """Return the response to the offer, or None while this member still waits for its meta log."""
         state, message = self._state, self.message
         if state.term != message.term:
             return Verdict.STALE_TERM

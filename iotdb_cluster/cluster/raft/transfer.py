@@ -15,10 +15,10 @@ from iotdb_cluster.cluster.raft.succession import meta_wait_ms
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 BACKOFF_DOUBLINGS_MAX = 3
-"""The pause after a refusal is one maximum election timeout. It doubles with each further refusal, this often."""
+"""How often the pause after a refused hand-over may double. It begins at one maximum election timeout."""
 
 PREFERENCE_WAITS = 2
-"""A leader that must go looks for a level successor for as long as this many targets may wait for their meta logs."""
+"""How long a leader that must step down looks for an up-to-date successor, in multiples of `meta_wait_ms`."""
 
 
 @dataclass(slots=True)
@@ -29,7 +29,10 @@ class Handover:
     deadline_ms: int
     may_decline: bool = True
     insists_at_ms: int | None = None
-    """Set if the leader must go. It then tries one successor after another, and from this time on none may decline."""
+    """The time from which no target may decline. It is set only if the leader must step down.
+
+    Such a leader tries one successor after another.
+    """
     sent: TimeoutNow | None = None
     unavailable: set[NodeId] = field(default_factory=set)
     """Targets that did not answer, or that cannot lead for another reason than their meta log."""
@@ -42,9 +45,9 @@ class Backoff:
     refusals: int = 0
     until_ms: int = 0
     is_behind: bool = False
-    """The peer has declined because of its meta log, and has not said since that it is level."""
+    """True if the peer has declined because its meta log lags, and has not said since that it has caught up."""
     question: TimeoutNow | None = None
-    """The last `pre` request, which asks whether it is level now."""
+    """The last `pre` request, which asks the peer whether its meta log has caught up."""
 
 
 class LeadershipTransfer:
@@ -56,14 +59,14 @@ class LeadershipTransfer:
         self._handover: Handover | None = None
         self._backoffs: dict[NodeId, Backoff] = {}
         self._leaves = False
-        """The committed membership excludes this leader, so it steps down afterwards, even if the hand-over fails."""
+        """True if the committed membership excludes this leader, which then steps down even if the hand-over fails."""
         self._stops = False
         self.is_over = False
         """True when an excluded leader has handed over, or failed to. It must step down."""
 
     @property
     def is_under_way(self) -> bool:
-        """True while no proposals are accepted.
+        """True while the leader accepts no proposals, because it is handing over or stopping.
 
         A stopping leader accepts none even if it has found no successor. Its followers are then down or stopping, too,
         so a new entry might never be committed. Only the single voter of a group goes on to the end.
@@ -109,14 +112,20 @@ class LeadershipTransfer:
                 self._insist()
 
     def _insist(self) -> None:
-        """Replace any other hand-over. A target that was told to campaign stays, so that no second one campaigns."""
+        """Begin a hand-over that tries every follower, in place of any other hand-over.
+
+        A target that was already told to campaign stays, so that no second one campaigns.
+        """
         handover = self._handover or Handover(target=None, deadline_ms=0)
         handover.deadline_ms = self._deadline_ms()
         handover.insists_at_ms = self._state.now_ms + PREFERENCE_WAITS * meta_wait_ms(self._state.settings)
         self._handover = handover
 
     def _ask_whether_level(self, peer: NodeId) -> None:
-        """Ask a peer that has declined before. It will probably decline again, so proposals are not blocked for it."""
+        """Ask a peer that has declined before whether its meta log has caught up.
+
+        It will probably decline again, so proposals are not blocked meanwhile.
+        """
         state = self._state
         question = TimeoutNow(state.term, state.me, state.context.meta_applied.index, pre=True)
         self._back_off_from(peer).question = question
@@ -142,10 +151,11 @@ class LeadershipTransfer:
             state.emit(Send(handover.target, handover.sent))
 
     def _next_target(self, unavailable: set[NodeId], insists_at_ms: int) -> tuple[NodeId | None, bool]:
-        """The successor of a leader that must go, and whether it may decline.
+        """Return the next successor to try for a leader that must step down, and whether that one may decline.
 
-        It may if there is time, and another follower that may be level. A leader whose meta log lags serves better than
-        no leader for an election timeout. While there is time, it also waits for the log of a follower that is willing.
+        It may decline if there is time, and another follower that may be up to date. A leader whose meta log lags
+        serves better than no leader for an election timeout. While there is time, the leader also waits for the log of
+        a follower that is willing to lead.
         """
         available = [peer for peer in self._live_successors() if peer not in unavailable]
         preferred = [peer for peer in available if not self._is_behind(peer)]
@@ -162,7 +172,7 @@ class LeadershipTransfer:
             self.is_over = True  # This leader is no member, so no vote request will depose it.
 
     def call_failed(self, message: AppendRequest | Heartbeat | TimeoutNow) -> None:
-        """A call got no answer. If it was the hand-over's, its target counts as unavailable."""
+        """Handle a call that got no response. If it was the hand-over's request, its target counts as unavailable."""
         self._target_failed(message, is_behind=False)
 
     def _question_answered(self, question: TimeoutNow, verdict: Verdict) -> None:

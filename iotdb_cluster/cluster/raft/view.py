@@ -73,7 +73,7 @@ class RaftView:
 
     @property
     def commit_index(self) -> LogIndex:
-        """Equals the applied index once the effects of the last step are carried out."""
+        """The index of the last committed entry. It is applied, too, once the last step's effects are carried out."""
         return self._state.commit_index
 
     @property
@@ -88,7 +88,7 @@ class RaftView:
 
     @property
     def committed_history(self) -> CommittedHistory:
-        """The entries that this member has known to be committed, also before its start."""
+        """The history of the entries that this member knows to be committed, including those from before its start."""
         index = self._state.kept_index
         return CommittedHistory(history_up_to(self.log.history, index), index)
 
@@ -120,7 +120,7 @@ class RaftView:
 
     @property
     def has_heard_leader(self) -> bool:
-        """True once a leader was heard since the start. Until then this member serves no requests."""
+        """True once this member has heard from a leader since its start."""
         return self._watch.has_heard_leader
 
     @property
@@ -131,7 +131,7 @@ class RaftView:
 
     @property
     def has_committed_own_term(self) -> bool:
-        """True for a leader that may serve reads and membership changes."""
+        """True for a leader that has committed an entry of its own term, and so may serve reads and change members."""
         return self._leadership is not None and self._leadership.has_committed_own_term
 
     @property
@@ -158,12 +158,15 @@ class RaftView:
         return self._leadership is not None and self._leadership.transfer.seeks_successor
 
     def backs_off_from(self, peer: NodeId) -> bool:
-        """True for a leader that would not hand over to `peer` now, because that has failed lately."""
+        """Return True if this leader would not hand over to `peer` now, because an attempt has failed recently."""
         return self._leadership is not None and self._leadership.transfer.backs_off_from(peer)
 
     @property
     def advanced_at_ms(self) -> int | None:
-        """When a leader last got closer to committing the entries that wait; None for other roles. For any thread."""
+        """When this leader last got closer to committing its waiting entries, or None if it does not lead.
+
+        Any thread may read it.
+        """
         leadership = self._leadership
         return None if leadership is None else leadership.advanced_at_ms
 
@@ -173,9 +176,10 @@ class RaftView:
         return self._leadership is not None and self._leadership.is_busy_appending
 
     def awaits(self, event: Answered | CallFailed) -> bool:
-        """False if the event can wait for the next one: a follower has the newest entry, which was committed before.
+        """Return True if the outcome of a call needs a turn of its own.
 
-        Any thread may ask.
+        The only exception is a follower's acknowledgement of the newest entry when that is already committed. It can
+        wait for the next event. Any thread may call this method.
         """
         message, last = event.message, self.last_id.index
         return not (
@@ -188,7 +192,7 @@ class RaftView:
 
     @property
     def progress(self) -> Mapping[NodeId, Progress]:
-        """The peers of a leader; empty for other roles."""
+        """A leader's replication progress for each peer. It is empty for other roles."""
         return self._leadership.progress if self._leadership is not None else {}
 
     @property

@@ -8,10 +8,10 @@ from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.types.identity import GroupId
 
 UNTIL_EVENT = 1 << 30
-"""Larger than any batch. Means: do not wait for more proposals, wait for the next Raft event."""
+"""A count of awaited proposals that no batch reaches. It makes a group wait for the next Raft event instead."""
 
 WAIT_MAX_MS = 10
-"""Longest wait for callers that were just answered."""
+"""The longest wait for the next proposals of callers that were just answered."""
 
 LARGE_PROPOSAL_BYTES = 32 * 1024
 """A group of one member does not wait for the callers of proposals of this size, if its disk is fast."""
@@ -20,7 +20,10 @@ FAST_SYNC_MS = 4
 """A disk is fast if a batch is answered within this time."""
 
 SKIPPED_WAITS_MAX = 16
-"""If expected callers do not return, skip the wait for the next batches. The number doubles each time, up to this."""
+"""The maximum number of batches that skip the wait after the expected callers did not return.
+
+The number doubles with each such miss, up to this limit.
+"""
 
 
 @dataclass(slots=True)
@@ -32,7 +35,7 @@ class ExpectedCallers:
     """
 
     count: int = 0
-    """Wait for this many callers, but only until `until_ms`."""
+    """The number of callers to wait for. The wait ends at `until_ms` at the latest."""
     until_ms: int = 0
     misses: int = 0
     """How often in a row most expected callers did not return."""
@@ -40,7 +43,7 @@ class ExpectedCallers:
     """How many of the next batches do not wait."""
 
     def expect(self, count: int, took_ms: int, now_ms: int, wait_max_ms: int) -> None:
-        """A batch was answered. Wait for so many callers, for at most twice the time that it took."""
+        """After a batch was answered, expect `count` callers for at most twice the time that the batch took."""
         if self.skipped_waits:
             self.skipped_waits -= 1
             return
@@ -48,7 +51,7 @@ class ExpectedCallers:
         self.until_ms = now_ms + min(max(1, 2 * took_ms), wait_max_ms)
 
     def missing(self, arrived: int, now_ms: int) -> int:
-        """How many callers are still waited for. The wait ends when this returns 0."""
+        """Return how many expected callers have not arrived yet. The wait ends when this returns 0."""
         if not self.count:
             return 0
         missing = self.count - arrived
@@ -84,7 +87,7 @@ class ProposalBatcher:
         """True if the next turn has proposals to submit."""
 
     def add(self, group: GroupId, proposal: Proposal) -> bool:
-        """Add a proposal. True if it needs a turn now, False if a later event or the time will cause one."""
+        """Add a proposal. Return True if it needs a turn now, or False if a later event or a timeout will cause one."""
         self._arrived.append((group, proposal))
         if len(self._arrived) < self._missing.get(group, 0):
             return False
@@ -113,12 +116,15 @@ class ProposalBatcher:
         return batch
 
     def forget(self, group: GroupId) -> ProposalBatch | None:
-        """The group is gone. Return its proposals."""
+        """Forget a group that is gone, and return its waiting proposals."""
         of_group = self._groups.pop(group, None)
         return None if of_group is None else of_group.batch
 
     def answered(self, group: GroupId, done: Sequence[Proposal], now_ms: int, *, is_alone: bool = False) -> None:
-        """The callers of some proposals were answered together. `is_alone`: the group has no other member."""
+        """Record that the callers of `done` were answered together, so that the next batch waits for them.
+
+        `is_alone` says that the group has no other member.
+        """
         of_group, count = self._of(group), len(done)
         if count < 2:
             return  # a single caller gains nothing from batching

@@ -58,21 +58,24 @@ class Context:
     background: BackgroundTime = field(init=False)
     optional_jobs: dict[Work, OptionalJobs] = field(init=False)
     is_closing: bool = False
-    """True in the last moments of a stop. No call looks for a leader any more."""
+    """True in the last moments before the node stops, when calls no longer look for a leader."""
     slow_nodes: frozenset[NodeId] = frozenset()
     """The nodes that reads avoid: those that have found their disks slow, or their links bad."""
     stalled_nodes: frozenset[NodeId] = frozenset()
     """The nodes that have said in their last probes that they cannot catch up, maybe including this one."""
     old_sender_steps: dict[str, int] = field(default_factory=dict)
-    """By pipe, the time of the last step that this node has entered for a sender of release 0.7.0 or earlier."""
+    """For each pipe, the time of the last step that this node has proposed for a sender of release 0.7.0 or earlier."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False
     """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
     ballast_bytes: int = 0
-    """The size of the ballast, as of its last check."""
+    """The size of the ballast (the disk space set aside for emergencies) at its last check."""
     room_on_all_nodes: Callable[[], tuple[int, str]] = lambda: (1 << 62, "")
-    """The bytes for series that the fullest node has left, and its name. Set once the node is wired."""
+    """Returns the bytes of series memory that the fullest node has left, and that node's name.
+
+    It is set once the node's parts are connected.
+    """
 
     def __post_init__(self) -> None:
         self.background = BackgroundTime(self.clock)

@@ -25,7 +25,10 @@ class QueuedTooLong(NoLeader):
 
 @dataclass(slots=True, eq=False)
 class _Caller:
-    """One plan. `answer` is a tuple with its outcome, or an empty tuple if this caller must send the next call."""
+    """A caller that waits for its one plan to be sent.
+
+    `answer` is a tuple with the plan's outcome, or an empty tuple if this caller must send the next call itself.
+    """
 
     plan: bytes
     deadline: Deadline
@@ -33,7 +36,10 @@ class _Caller:
 
 
 class PlanForwarder:
-    """Thread-safe. The caller's thread must not wait for another call meanwhile, because it may have to send."""
+    """Forwards plans to group leaders on other nodes, and combines concurrent small plans into one call.
+
+    Any thread may call it. The caller's thread must not wait for another call meanwhile, because it may have to send.
+    """
 
     def __init__(self, peers: Peers, clock: Clock) -> None:
         self._peers = peers
@@ -46,7 +52,10 @@ class PlanForwarder:
         self._is_closed = False
 
     def close(self) -> None:
-        """This node stops. Refuse the plans that wait for a later call, because its answer might come too late."""
+        """Refuse the plans that wait for a later call, because this node is stopping.
+
+        The response to that call might come too late.
+        """
         with self._guard:
             self._is_closed = True
             for waiting in self._waiting.values():
@@ -54,7 +63,10 @@ class PlanForwarder:
                 waiting[:] = [caller for caller in waiting if not caller.answer.fail(node_stops())]
 
     async def propose(self, to: Node, group: GroupId, plan: bytes, deadline: Deadline) -> Outcome:
-        """Like `Peers.propose`, for one plan."""
+        """Send one plan to a group's member on another node, and return its outcome.
+
+        It works like `Peers.propose`, but a small plan may share a call with others.
+        """
         if len(plan) > SMALL_BYTES:
             (outcome,) = await self._peers.propose(to, group, (plan,), deadline.left_ms(self._clock.now_ms()))
             return outcome
@@ -127,7 +139,7 @@ class PlanForwarder:
                     waiting.remove(sender)
 
     def _cancel(self, target: tuple[NodeId, GroupId], mine: _Caller) -> bool:
-        """A caller stops waiting. True if its plan was certainly not sent."""
+        """Withdraw a caller that stops waiting. Return True if its plan was certainly not sent."""
         with self._guard:
             waiting = self._waiting.get(target, [])
             was_waiting = mine in waiting
@@ -140,7 +152,10 @@ class PlanForwarder:
 
 
 def _copy_of(error: RequestError) -> RequestError:
-    """A new error for each caller. One exception raised in several threads would mix their tracebacks."""
+    """Return a copy of a call's error for one of the callers that shared the call.
+
+    One exception raised in several threads would mix their tracebacks.
+    """
     if isinstance(error, NotLeader):
         return NotLeader(error.message, error.leader)
     if isinstance(error, Unreachable | Busy):

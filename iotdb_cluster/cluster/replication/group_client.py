@@ -38,25 +38,25 @@ RETRY_MS = 30
 PURGE_RETRY_MAX_MS = 500
 """The longest pause of a call that waits for a purge."""
 SILENT_MS = 30_000
-"""For so long, other members are asked before one that gave no answer."""
+"""How long a member that gave no response is asked only after all others."""
 QUICK_ROUNDS = 6
-"""Pauses grow after so many rounds. A planned change of leaders is over by then."""
+"""The number of rounds after which the pauses grow. A planned change of leaders is over by then."""
 
 _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.PARTITION_NOT_READY})
 """Errors that concern the member, not the request."""
 
 
 class _Weight(IntEnum):
-    """How much the error of one member says about a request. Of the errors of all members, the heaviest is raised."""
+    """The priority of a member's error. If all members fail, the error with the highest one is raised."""
 
     UNAVAILABLE = 0
     OVERLOADED = 1
-    """Unlike a member that is down, this one and the next are worth waiting for."""
+    """The member is overloaded. Unlike a member that is down, it is worth waiting for, as is `NO_REPLICA_YET`."""
     NO_REPLICA_YET = 2
     REFUSED = 3
     """The request itself is refused, and a retry would only delay this error."""
     OTHER_GROUP = 4
-    """The request belongs to another group, so the other errors of this one mean nothing."""
+    """The request belongs to another group, so the other errors from this group mean nothing."""
 
 
 def _weight(error: RequestError) -> _Weight:
@@ -81,7 +81,10 @@ class LocalMember(Protocol):
 
 
 class GroupClient:
-    """Thread-safe. `local` returns this node's member of a group, if any."""
+    """Sends requests to the leader or any member of a Raft group, and retries them where that is safe.
+
+    Any thread may call it. `local` returns this node's member of a group, if there is one.
+    """
 
     def __init__(
         self,
@@ -101,13 +104,16 @@ class GroupClient:
         self._guard: Callable[[], Awaitable[None]] | None = None
 
     def guarded(self, guard: Callable[[], Awaitable[None]]) -> "GroupClient":
-        """A view that awaits `guard` before each attempt to send plans. `guard` raises if they are out of date."""
+        """Return a view of this client that awaits `guard` before each attempt to send plans.
+
+        `guard` raises if the plans are out of date.
+        """
         view = copy(self)
         view._guard = guard
         return view
 
     def refuse_unsent(self) -> None:
-        """This node stops. Refuse the plans that wait to share a call."""
+        """Refuse the plans that wait to share a call, because this node is stopping."""
         self._forwarder.close()
 
     def last_leader(self, group: GroupId) -> NodeId | None:
@@ -115,7 +121,9 @@ class GroupClient:
         return self._leaders.get(group)
 
     async def any_member(self, group: GroupId, call: Callable[[Node, int], Awaitable[T]], deadline: Deadline) -> T:
-        """Return the first answer of another member. Only for calls that change nothing.
+        """Call the group's other members one after another, and return the first successful response.
+
+        Use it only for calls that change nothing.
 
         `call` gets the member and its share of the time in ms.
         Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended, or no member
@@ -142,7 +150,7 @@ class GroupClient:
         raise refusal
 
     def _drawbacks(self, group: GroupId, member: NodeId) -> tuple[bool, ...]:
-        """Sorts the members for a read. Silent ones come last, after those with a slow disk.
+        """Return the key that sorts members for a read: silent ones come last, after those with a slow disk.
 
         The leader comes first if this node knows it, because a follower may have to catch up before it answers.
         """
@@ -194,7 +202,10 @@ class GroupClient:
                 raise
 
     async def one(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
-        """Like `leader` for a single plan, which may share a call with others, but raise its error."""
+        """Send one plan to the leader of a group, and raise its error if it fails.
+
+        The plan may share a call with plans of other callers.
+        """
         (outcome,) = await self.leader(group, (plan,), deadline, may_share=True)
         if outcome is not None:
             raise outcome
@@ -239,7 +250,9 @@ class GroupClient:
         return await context.peers.propose(node, group, plans, deadline.left_ms(context.clock.now_ms()))
 
     def _next_target(self, group: GroupId, hint: NodeId | None, asked: set[NodeId]) -> NodeId | None:
-        """The next member to ask: the hinted leader, the one known here, then all others. Each only once per round.
+        """Return the next member to ask: the hinted leader, the locally known leader, then all others.
+
+        Each member is asked only once per round. None means that all have been asked.
 
         A node outside the group knows no leader. It asks the last one first, and silent members last, because a call to
         a machine without power fails only after seconds.

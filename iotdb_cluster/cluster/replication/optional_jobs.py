@@ -1,4 +1,4 @@
-"""Keeps the jobs that only save time from taking a node down (docs/internals/storage.md, "Optional jobs")."""
+"""Keeps optional background jobs from taking a node down (docs/internals/storage.md, "Optional jobs")."""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -26,10 +26,16 @@ log = structlog.get_logger()
 OPTIONAL_WORK = (Work.FOLDS, Work.ORDERING, Work.SUMMARIES)
 
 SUSPICIOUS_DEATHS = 2
-"""One death says nothing about a job, because a power cut can meet any."""
+"""A job is paused once the node has died this many times while running it.
+
+One death says nothing about a job, because a power cut can hit any job.
+"""
 
 MEMORY_CHECK_MS = 50
-"""A job asks after each row group whether it must stop. Reading the machine's memory so often would slow it down."""
+"""The shortest interval between two readings of the machine's free memory.
+
+A job asks after each row group whether it must stop, and reading the memory that often would slow it down.
+"""
 
 
 class OptionalJobs:
@@ -59,7 +65,9 @@ class OptionalJobs:
         self._check_memory_at_ms = 0
 
     def open(self, has_file: Callable[[GroupId, str], bool]) -> None:
-        """Pause the jobs during which the node keeps dying. Their pauses begin at this start.
+        """Load the records of unfinished jobs, and pause the jobs during which the node keeps dying.
+
+        Their pauses begin at this start.
 
         A job whose inputs are all gone is never repeated, so nothing else would remove its record.
         """
@@ -78,7 +86,7 @@ class OptionalJobs:
     # -- before a job
 
     def paused(self, group: GroupId) -> dict[str, FailedJob]:
-        """The files that no job of this kind may take now, by their paths in the group's directory."""
+        """Return the files that no job of this kind may use now, by their paths in the group's directory."""
         failures = self._failures.get(group)
         if not failures:
             return {}
@@ -87,9 +95,9 @@ class OptionalJobs:
         return {path: job for path, job in failures.by_input.items() if job.is_paused}
 
     def must_wait(self) -> bool:
-        """True if no job of this kind should begin.
+        """Return True if no job of this kind should begin, because the node is stopping or memory is still short.
 
-        While memory is short, one paused job shows that in `status`. All others would only stop like it.
+        While memory is short, one paused job shows that in `status`. Any other job would only be stopped, too.
         """
         jobs = (job for group in list(self._failures) for job in self.paused(group).values())
         has_given_way = any(job.reason == FailureCause.MEMORY for job in jobs)
@@ -99,7 +107,10 @@ class OptionalJobs:
 
     @contextmanager
     def attempt(self, group: GroupId, files: Iterable[DataFile]) -> Iterator[None]:
-        """Run a job with these inputs. Any exception but a `RequestError` stops the node, and counts as a death."""
+        """Return a context that records a job with these input files while it runs.
+
+        Any exception but a `RequestError` stops the node, and counts as a death during the job.
+        """
         inputs = frozenset(file.directory_path for file in files)
         deaths = max([job.deaths for job in self._unfinished if job.is_continued_by(group, inputs)], default=0)
         others = [job for job in self._unfinished if not job.is_continued_by(group, inputs)]
@@ -114,14 +125,20 @@ class OptionalJobs:
         self._end_attempt(group, inputs, others)
 
     def must_stop(self) -> bool:
-        """True if the job within `attempt` must end without an effect. No other job is ever told so."""
+        """Return True if the running job must end without an effect, because memory is short or the node stops.
+
+        Only a job within `attempt` is ever told so.
+        """
         if not self._is_running:
             return False
         self._gives_way = self._gives_way or self._is_memory_short()
         return self._gives_way or self._is_node_stopping
 
     def _end_attempt(self, group: GroupId, inputs: frozenset[str], others: list[UnfinishedJob]) -> None:
-        """A job that was stopped here has not shown that it is harmless, so its earlier deaths still count."""
+        """Update the records after a job has ended, and pause the job if it was stopped for lack of memory.
+
+        A job that was stopped has not shown that it is harmless, so its earlier deaths still count.
+        """
         self._is_running = False
         if self._gives_way:
             self._pause(group, inputs, FailureCause.MEMORY)

@@ -25,7 +25,7 @@ LARGE_APPEND_BYTES = 64 * 1024
 
 
 def call_timeout_ms(message: Message, settings: Settings) -> int:
-    """How long a call of the Raft core may be silent.
+    """Return how long a call with this Raft message may stay silent before it times out.
 
     A large append gets as long as its leader can afford. A lost packet or a long sync must not make it begin again.
     """
@@ -35,7 +35,9 @@ def call_timeout_ms(message: Message, settings: Settings) -> int:
 
 
 class Peers(Protocol):
-    """Thread-safe. Every call reaches the intended node or fails, because nodes prove their identity.
+    """The calls that this node can make to other nodes. Any thread may use them.
+
+    Every call reaches the intended node or fails, because nodes prove their identity.
 
     Methods with `on_done` return at once. They call it exactly once, in any thread.
 
@@ -87,7 +89,7 @@ class Peers(Protocol):
         """
 
     async def read_index(self, to: Node, group: GroupId, timeout_ms: int) -> LogIndex | None:
-        """The index that a read must wait for to be linearizable; None if that node does not lead the group."""
+        """Ask a node for the log index that a linearizable read must wait for. Return None if it does not lead."""
 
     async def read_file(
         self, source: Node, group: GroupId, path: str, offset: int, length: int, timeout_ms: int
@@ -127,20 +129,23 @@ class Peers(Protocol):
         digest: bytes | None = None,
         is_paged: bool = False,
     ) -> tuple[bytes, tuple[str, ...]]:
-        """The content of a slot move, and the path of each of its files on the other node.
+        """Ask a node for the encoded content of a slot move, and for the path of each of its files on that node.
 
         With `digest`, the content is that of one install entry in the other node's log. With `is_paged`, the response
         may be the head of an offer instead, which leaves the files to `list_periods`.
         """
 
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
-        """Ask who answers on a meta port. Works even if that node refuses us."""
+        """Exchange introductions with the node at a meta port. This works even if that node refuses this one."""
 
     async def report_of(self, node: Node, timeout_ms: int) -> Report:
-        """The report of exactly this node, which may belong to another cluster. Raises `RequestError`."""
+        """Fetch the status report of exactly this node, which may belong to another cluster.
+
+        Raises `RequestError` if that fails.
+        """
 
     async def confirmed_report(self, of: Node, timeout_ms: int) -> Report:
-        """Like `report_of`, with the current members of that node's cluster.
+        """Fetch a node's status report like `report_of`, but with the confirmed current members of its cluster.
 
         Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
         """

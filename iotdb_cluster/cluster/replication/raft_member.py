@@ -37,7 +37,10 @@ RETRY_MS = 20
 """First pause before a read looks for the leader again. Later pauses are longer."""
 
 CATCH_UP_MS = 100
-"""A healthy follower applies the index of a read within this time. Otherwise the leader answers sooner."""
+"""How long a read waits for this follower to apply its read index.
+
+A healthy follower needs no longer. Otherwise the leader can serve the read sooner.
+"""
 
 
 class SlowAppend(NamedTuple):
@@ -63,19 +66,28 @@ class RaftMember(ABC):
         self._reads = WaitingReads()
         self._apply_limit: LogIndex | None = None
         self._held_entries: list[Entry] = []
-        """The committed entries after `_apply_limit`."""
+        """The committed entries after `_apply_limit`, which are not applied yet."""
         self._queued_events: list[Event] | None = None
-        """None unless the member is suspended."""
+        """The events that have arrived while the member is suspended. It is None if the member is not suspended."""
         self.is_closed = False
         """True once the replica was dropped. Other threads may still have a reference to this object."""
         self.next_deadline_ms = raft.next_deadline_ms
         self.should_batch = False
         self.regressed_at_ms: Mapping[NodeId, int] = {}
-        """When this member, as a leader, last found each peer regressed. It is replaced, so any thread may read it."""
+        """When this member, as leader, last found that each peer had lost acknowledged entries.
+
+        The mapping is replaced as a whole, so any thread may read it.
+        """
         self.diverged_at_ms: Mapping[NodeId, int] = {}
-        """The same for diverged peers. Both are kept for reports, because such a peer exits and cannot be asked."""
+        """When this member, as leader, last found that each peer's log had diverged.
+
+        This and `regressed_at_ms` are kept for reports, because such a peer exits and cannot be asked.
+        """
         self.slow_appends: Mapping[NodeId, SlowAppend] = {}
-        """The last append to each peer that took longer than a small one may. For reports, from any thread."""
+        """For each peer, the last large append that took longer than the ordinary timeout of a call.
+
+        It is kept for reports, and any thread may read it.
+        """
         self._late_index: LogIndex = 0
         """The last index for which a read has waited in vain."""
         self._leads_alone = False
@@ -92,16 +104,16 @@ class RaftMember(ABC):
         """Send a snapshot that reaches at least `at_least`, then post `SnapshotSent`."""
 
     def role_changed(self, change: fx.RoleChanged) -> None:  # noqa: B027 - nothing to do is a good default
-        """Role, term or leader has changed."""
+        """React to a change of this member's role, term or leader. The default does nothing."""
 
     def after_apply(self) -> None:  # noqa: B027 - as above
-        """Called once after all entries of a step were applied."""
+        """React after all committed entries of a step were applied. The default does nothing."""
 
     def after_turn(self, now_ms: int) -> None:  # noqa: B027 - as above
         """Flush the state and compact the log if they have grown too large."""
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:  # noqa: B027 - as above
-        """Entries were added to the log, committed or not."""
+        """React to entries that were added to the log, whether committed or not. The default does nothing."""
 
     # -- stepping ----------------------------------------------------------------------------------------------------
 
@@ -116,7 +128,7 @@ class RaftMember(ABC):
         return len(self._waiting) > 0
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Step the core and carry out its effects. While the member is suspended, queue the events."""
+        """Pass events to the Raft core, and carry out its effects. While the member is suspended, queue the events."""
         if self.is_closed:
             refuse(events, self.group)
             return
@@ -135,7 +147,10 @@ class RaftMember(ABC):
         self._note_step_result()
 
     def check_snapshot(self, last: EntryId) -> None:
-        """Call this before a snapshot replaces the state machine. Raises `EntriesContradicted`."""
+        """Raise `EntriesContradicted` if a snapshot up to `last` contradicts entries that this member must keep.
+
+        Call it before a snapshot replaces the state machine.
+        """
         try:
             self.raft.check_snapshot(last)
         except UnfitReplica as error:
@@ -159,14 +174,14 @@ class RaftMember(ABC):
         self._note_step_result()
 
     def resume(self, first: Event | None = None) -> None:
-        """Step `first`, then all queued events."""
+        """End the suspension: process `first`, and then all queued events."""
         queued, self._queued_events = self._queued_events or [], None
         if first is not None:
             self.step(first)
         self.step_all(queued, self.context.clock.now_ms())
 
     def close(self) -> None:
-        """The replica was dropped. Fail all waiting callers."""
+        """Mark the member as dropped, and fail all callers that wait for it."""
         self.is_closed = True
         self._note_step_result()
         gone = OutcomeUnknown("this node left the group: the call may or may not take effect")
@@ -175,7 +190,7 @@ class RaftMember(ABC):
         refuse(self._queued_events or (), self.group)
 
     def step(self, event: Event) -> None:
-        """Step one event now; only in a turn."""
+        """Pass one event to the Raft core now. It may only be called in a turn."""
         self.context.runtime.assert_in_turn()
         self.step_all((event,), self.context.clock.now_ms())
 
@@ -243,14 +258,17 @@ class RaftMember(ABC):
                 assert_never(effect)
 
     def apply_up_to(self, index: LogIndex | None) -> None:
-        """Hold later entries back when they are committed, or none with None. Their proposals and reads wait."""
+        """Apply committed entries only up to `index` from now on, or without a limit if it is None.
+
+        Later entries are held back, and their proposals and reads wait.
+        """
         self._apply_limit = index
         held, self._held_entries = self._held_entries, []
         if held and not self.is_closed:
             self._apply(held)
 
     def _hold_after(self, index: LogIndex, entries: Sequence[Entry]) -> list[Entry]:
-        """Return the entries that may be applied."""
+        """Hold back the entries after `index`, and return those that may be applied."""
         self._held_entries += [entry for entry in entries if entry.index > index]
         return [entry for entry in entries if entry.index <= index]
 
@@ -305,10 +323,10 @@ class RaftMember(ABC):
             self.slow_appends = {**self.slow_appends, to: SlowAppend(now_ms, size_bytes, took_ms)}
 
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
-        """For a call by which this leader sends entries or a snapshot.
+        """Return the progress callback for a call by which this leader sends entries or a snapshot.
 
-        It tells the core that the bytes move. It ends an append with its term, because the next leader needs the link.
-        A snapshot is valid in any term.
+        The callback tells the core that bytes are moving. It aborts an append when the term ends, because the next
+        leader needs the link. A snapshot is valid in any term.
         """
         term = self.raft.term
         clock, interval_ms = self.context.clock, self.context.settings.heartbeat_interval_ms
@@ -330,7 +348,10 @@ class RaftMember(ABC):
             self.send_snapshot(node, effect.at_least)
 
     def snapshot_installed(self, last: EntryId) -> None:
-        """A snapshot replaced the state up to `last`. The outcome of waiting proposals up to there is unknown."""
+        """Record that a snapshot has replaced the state up to `last`.
+
+        The outcome of the waiting proposals up to that entry is unknown.
+        """
         self.applied = last
         self._waiting.skipped_to(last.index)
         self._reads.applied(last.index)
@@ -355,7 +376,10 @@ class RaftMember(ABC):
         return await self.outcomes_of(proposal, deadline)
 
     async def outcomes_of(self, proposal: Proposal, deadline: Deadline) -> list[Outcome]:
-        """Wait for a proposal. It makes progress while the entries up to its own move to a quorum, in this term."""
+        """Wait until a proposal is applied, and return its outcomes.
+
+        The wait is extended while the entries up to the proposal's own are moving to a quorum, in this term.
+        """
         raft, term = self.raft, self.raft.term
 
         def advanced_at_ms() -> int | None:
@@ -365,7 +389,7 @@ class RaftMember(ABC):
         return await while_advancing(proposal.pending, advanced_at_ms, self.context.clock, deadline, late)
 
     async def read_index(self, deadline: Deadline) -> LogIndex:
-        """The index that a local read must wait for to be linearizable. Asks the leader if necessary."""
+        """Return the log index that a local read must wait for to be linearizable. Asks the leader if necessary."""
         attempt = 0
         while True:
             if self.is_closed:
@@ -387,7 +411,10 @@ class RaftMember(ABC):
             attempt += 1
 
     async def index_to_read(self, deadline: Deadline, consistency: str | None) -> LogIndex:
-        """The entry that a read must see: `strong` is linearizable, `mid` lags a little, `weak` may lag."""
+        """Return the log index that must be applied before a read with this consistency, or 0 if it need not wait.
+
+        `strong` is linearizable, `mid` may lag a little, and `weak` may lag by any amount.
+        """
         level = consistency or self.context.settings.read_consistency
         if not self.raft.has_heard_leader:
             # It has not heard from a leader since its start, so it may be behind by any number of entries.
@@ -409,9 +436,9 @@ class RaftMember(ABC):
         await pending.within(deadline, OutcomeUnknown(f"entry {index} was not applied here in time"))
 
     async def applies_soon(self, index: LogIndex, deadline: Deadline) -> bool:
-        """Wait a moment for `index`. False if this member is behind, whether a disk, a link or a copy is the reason.
+        """Wait briefly until `index` is applied. Return False if this member lags, for whatever reason.
 
-        Until it has reached the index of such a read, later reads do not wait at all.
+        After such a failure, later reads do not wait at all until the member has reached that index.
         """
         if self.applied.index >= index:
             return True
@@ -444,7 +471,7 @@ class RaftMember(ABC):
             return None
 
     async def local_read_index(self, deadline: Deadline) -> LogIndex:
-        """Like `read_index`, but raises `NotLeader` if this member does not lead."""
+        """Return the read index of this member as leader, or raise `NotLeader` if it does not lead."""
         token: Pending[LogIndex] = Pending()
         self.context.runtime.post(self.group, ReadIndex(token))
         return await token.within(deadline)

@@ -1,8 +1,14 @@
-"""Steps all groups of a node in turns.
+"""Runs all Raft groups of a node in *turns*, the iterations of its event loop.
 
-A turn steps all waiting events, sends what need not be durable, and writes and syncs once for all groups. Only then
-does it release the effects that depend on the sync. The runtime has no thread: any thread may call `turn`, one at a
-time.
+A turn passes all waiting events to their groups, and sends the messages that need nothing to be durable. Then it writes
+and syncs the log once for all groups. Only after that does it release the effects that depend on the sync. The
+invariant is that no promise leaves the node before the state behind it is on disk.
+
+For example, appends for three groups arrive at a follower. One turn steps all three, syncs once, and then sends the
+three acknowledgements.
+
+The runtime has no thread of its own: any thread may call `turn`, one at a time. Code that runs "in a turn" therefore
+needs no locks for the state of the groups. Other threads hand it work through `post`, `propose` and `call_soon`.
 """
 
 import threading
@@ -53,7 +59,10 @@ class Steppable(Protocol):
 
 
 class Runtime:
-    """Only `post`, `propose` and `call_soon` may be called outside of a turn."""
+    """The event loop of a node: it steps all Raft groups in turns, and syncs their log once for all of them.
+
+    Only `post`, `post_late`, `propose`, `call_soon`, `run_in_turn` and `backlog` may be used outside of a turn.
+    """
 
     def __init__(
         self, *, clock: Clock, journal: Journal, wake: Callable[[], None], turn_max_events: int = 4_096
@@ -83,12 +92,15 @@ class Runtime:
     # ---- any thread ----
 
     def post(self, group: GroupId, event: Event) -> None:
-        """Step `event` in the next turn. If the group is gone by then, refuse it."""
+        """Queue an event for a group's member in the next turn. If the group is gone by then, the event is refused."""
         self._inbox.append((group, event))
         self._wake()
 
     def post_late(self, group: GroupId, event: Event, is_awaited: Callable[[], bool]) -> None:
-        """Like `post`, but cause no turn unless `is_awaited()`. The next turn steps the event, whatever causes it."""
+        """Queue an event like `post`, but trigger a turn only if `is_awaited()` is true.
+
+        The next turn processes the event, whatever triggers that turn.
+        """
         self._late.append((group, event, is_awaited))
         # A concurrent turn may make the event awaited. No wake-up is lost: if that turn still runs, it checks `backlog`
         # at its end and finds the event. If it has ended, `is_awaited` returns True here.
@@ -96,7 +108,7 @@ class Runtime:
             self._wake()
 
     def propose(self, group: GroupId, proposal: Proposal) -> None:
-        """Propose together with other proposals, as soon as the group can take them."""
+        """Queue a proposal. It is proposed in a batch with others as soon as the group can take them."""
         if self._batcher.add(group, proposal):
             self._wake()
 
@@ -106,7 +118,7 @@ class Runtime:
         self._wake()
 
     def run_in_turn(self, work: Callable[[], T]) -> Pending[T]:
-        """Like `call_soon`, but return the result of `work`, or its `RequestError`."""
+        """Run `work` in the next turn, and return a `Pending` with its result or its `RequestError`."""
         result: Pending[T] = Pending()
 
         def run() -> None:
@@ -128,7 +140,7 @@ class Runtime:
     # ---- only in a turn ----
 
     def assert_in_turn(self) -> None:
-        """Fail if another thread may be taking a turn now. Before the first turn there is none."""
+        """Assert that the calling thread is taking the present turn, or that the first turn has not begun."""
         is_alone = self._turn_thread in (threading.get_ident(), BEFORE_FIRST_TURN)
         assert is_alone, "this may only happen in a turn: use `call_soon`"
 
@@ -148,7 +160,7 @@ class Runtime:
         self._ordered = tuple(self._members[each] for each in sorted(self._members))
 
     def members(self) -> tuple[Steppable, ...]:
-        """All members by group; the meta group's is the last."""
+        """Return all members, sorted by group. The meta group's member is the last."""
         return self._ordered
 
     def after_turns(self, look: Callable[[int], None]) -> None:
@@ -168,7 +180,7 @@ class Runtime:
         self._batcher.answered(group, done, self._clock.now_ms(), is_alone=is_alone)
 
     def entries_saved(self, group: GroupId, last: EntryId) -> None:
-        """The member saved entries up to `last`. After the sync it gets `Persisted`."""
+        """Record that a group's member has saved entries up to `last`, so that it gets `Persisted` after the sync."""
         self._saved[group] = last
 
     def turn(self) -> int:
@@ -204,7 +216,10 @@ class Runtime:
         return max(0, due_ms - now_ms)
 
     def _take_stepped(self) -> tuple[Steppable, ...]:
-        """Members with changes in this turn. Functions of `call_soon` may have changed any of them."""
+        """Return and reset the members that may have changed in this turn.
+
+        If a function of `call_soon` has run, that is all of them.
+        """
         if self._did_work:
             self._did_work = False
             self._stepped.clear()
@@ -215,7 +230,7 @@ class Runtime:
         return tuple([member for member in self._ordered if member.group in stepped])
 
     def _tidy(self, now_ms: int) -> bool:
-        """Maintain the log from time to time. True if it needs another turn now."""
+        """Let the journal do its maintenance if that is due. Return True if it needs another turn at once."""
         if now_ms < self._tidy_at_ms:
             return False
         more_to_do = self.sync_times.measure(lambda: self.journal.maintain(now_ms), is_sync=False)
@@ -249,7 +264,7 @@ class Runtime:
         self._propose(now_ms)
 
     def _propose(self, now_ms: int) -> None:
-        """Step the batches that need not wait any longer."""
+        """Propose the batches that need not wait any longer."""
         for group in self._batcher.waiting_groups():
             member = self._members.get(group)
             if member is None:

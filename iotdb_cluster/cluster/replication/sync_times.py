@@ -12,12 +12,15 @@ class Syncs(NamedTuple):
     """The waits for the disk in some span of time."""
 
     mean_ms: int | None = None
-    """None if there was no sync."""
+    """The mean duration of a sync, or None if there was no sync."""
     longest_ms: int = 0
 
 
 class SyncTimes:
-    """`running_ms` is for any thread, the others are called in a turn."""
+    """Measures how long the runtime's turns wait for the disk.
+
+    Any thread may read `running_ms`. The other methods are called in a turn.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -27,7 +30,10 @@ class SyncTimes:
         self._longest_ms = 0
 
     def measure(self, work: Callable[[], T], *, is_sync: bool = True) -> T:
-        """Run `work`. Other work than a sync often needs no disk, so it counts for the longest wait only."""
+        """Run `work`, record its duration, and return its result.
+
+        Work that is not a sync often needs no disk, so it counts only for the longest wait, not for the mean.
+        """
         self._began_at_ms = began_at_ms = self._clock.now_ms()
         result = work()
         self._began_at_ms = None
@@ -45,7 +51,7 @@ class SyncTimes:
         return 0 if began_at_ms is None else self._clock.now_ms() - began_at_ms
 
     def take(self) -> Syncs:
-        """The waits since the last call."""
+        """Return the mean and the longest wait since the last call, and begin measuring anew."""
         syncs = Syncs(self._total_ms // self._count if self._count else None, self._longest_ms)
         self._count = self._total_ms = self._longest_ms = 0
         return syncs

@@ -1,4 +1,4 @@
-"""Remembers across a restart during which jobs a node has died.
+"""Records which background jobs were running when the node died, so that the next start knows them.
 
 A process that is killed can write nothing. So a job is recorded before it begins, and its record is removed when it has
 ended. No point depends on this file: if it is lost or damaged, the count of deaths only begins again.
@@ -26,16 +26,19 @@ _CRC_BYTES = 4
 class UnfinishedJob:
     group: GroupId
     inputs: frozenset[str]
-    """The paths of its files in the group's directory."""
+    """The paths of the job's input files in the group's directory."""
     deaths: int
 
     def is_continued_by(self, group: GroupId, inputs: frozenset[str]) -> bool:
-        """True if another job has one of these inputs. After a restart, a merge often takes one more flush."""
+        """Return True if a job with these `inputs` counts as another attempt at this one, because they share a file.
+
+        After a restart, a merge often includes one more flushed file.
+        """
         return group == self.group and not inputs.isdisjoint(self.inputs)
 
 
 def load_unfinished_jobs(disk: Disk, path: str) -> list[UnfinishedJob]:
-    """Read the records. A file that is missing or damaged has none."""
+    """Read the records of unfinished jobs. A missing or damaged file gives an empty list."""
     try:
         return _decoded(disk.read(path, 0, _FILE_MAX_BYTES)) if disk.exists(path) else []
     except (StorageFailure, ValueError, TypeError, OverflowError) as damage:
@@ -44,7 +47,7 @@ def load_unfinished_jobs(disk: Disk, path: str) -> list[UnfinishedJob]:
 
 
 def save_unfinished_jobs(disk: Disk, path: str, jobs: Sequence[UnfinishedJob]) -> None:
-    """Replace the records. Without any, there is no file."""
+    """Replace the stored records of unfinished jobs, or remove the file if there are none."""
     try:
         if jobs:
             disk.write_durably(path, _encoded(jobs))

@@ -36,13 +36,13 @@ class Proposal:
     left: int = 0
 
     def settle(self, position: int, outcome: Outcome) -> bool:
-        """The payload at `position` was applied. True if that was the last one, so that the caller can be answered."""
+        """Record the outcome of the payload at `position`. Return True if all payloads are now applied."""
         self.outcomes[position] = outcome
         self.left -= 1
         return self.left == 0
 
     def answer(self) -> None:
-        """Answer the caller. All payloads were applied."""
+        """Give the caller the outcomes, once all payloads have been applied."""
         self.pending.resolve(self.outcomes)
 
 
@@ -58,15 +58,15 @@ class ProposalBatch:
         return tuple(payload for proposal in self.proposals for payload in proposal.payloads)
 
     def fail(self, error: RequestError) -> None:
-        """Nothing was appended."""
+        """Fail all proposals of the batch with `error`. None of them was appended."""
         for proposal in self.proposals:
             proposal.pending.fail(error)
 
 
 def refuse(events: Iterable[Event], group: GroupId) -> None:
-    """This node has left the group, so nobody will step these events. Tell whoever waits for them.
+    """Fail the callers that wait for these events, because this node has left the group.
 
-    They had no effect, so the callers may ask another member.
+    The events had no effect, so the callers may ask another member.
     """
     for event in events:
         token = getattr(event, "token", None)
@@ -75,7 +75,7 @@ def refuse(events: Iterable[Event], group: GroupId) -> None:
 
 
 def has_left(group: GroupId) -> NotLeader:
-    """The error for calls to a member that has gone meanwhile."""
+    """Return the error for a call to a group that this node has left meanwhile."""
     return NotLeader(f"this node has left group {group}", None)
 
 
@@ -85,7 +85,7 @@ def node_stops() -> ReadOnly:
 
 
 class WaitingProposals:
-    """Proposals by the index of their entries. Used only in turns."""
+    """The proposals that wait to be applied, by the log index of their entries. It is used only in turns."""
 
     def __init__(self) -> None:
         self._by_index: dict[LogIndex, tuple[int, Proposal, int]] = {}
@@ -94,7 +94,7 @@ class WaitingProposals:
         return len(self._by_index)
 
     def accepted(self, batch: ProposalBatch, ids: Sequence[EntryId]) -> None:
-        """The payloads of `batch` were appended as `ids`."""
+        """Record that the payloads of `batch` were appended to the log as the entries `ids`."""
         position = 0
         for proposal in batch.proposals:
             count = len(proposal.payloads)
@@ -106,14 +106,14 @@ class WaitingProposals:
             position += count
 
     def plan_of(self, entry: Entry) -> object | None:
-        """The decoded plan of an entry that was proposed here. Saves decoding it again."""
+        """Return the decoded plan of an entry that was proposed on this node, or None. That saves decoding it again."""
         waiting = self._by_index.get(entry.index)
         if waiting is None or waiting[0] != entry.term:
             return None
         return waiting[1].plans[waiting[2]]
 
     def applied(self, entry: Entry, outcome: Outcome) -> Proposal | None:
-        """An entry was applied. Return its proposal if all entries of that are applied now.
+        """Record the outcome of an applied entry. Return its proposal if all entries of the proposal are now applied.
 
         If another leader's entry has this index, the proposal had no effect.
         """
@@ -126,7 +126,10 @@ class WaitingProposals:
         return proposal if proposal.settle(position, outcome) else None
 
     def skipped_to(self, index: LogIndex) -> None:
-        """A snapshot replaced the log up to `index`. It may contain the waiting entries or not."""
+        """Fail the proposals up to `index` with `OutcomeUnknown`, because a snapshot has replaced the log up to there.
+
+        The snapshot may or may not contain their entries.
+        """
         for waiting_index in sorted(i for i in self._by_index if i <= index):
             _, proposal, _ = self._by_index.pop(waiting_index)
             proposal.pending.fail(OutcomeUnknown("a snapshot replaced the log; the call may have taken effect"))

@@ -1,1 +1,1 @@
-"""The log of all groups, the identity of the directory and the meta snapshot: where files are opened and synced."""
+"""Stores the Raft log of all groups, the node's identity and the meta snapshot, and opens and syncs files."""

@@ -55,13 +55,13 @@ class ArchiveFile:
     last: LogIndex
     size: int
     offset: int
-    """The size of all files that were added before it, including the removed ones."""
+    """The total size of all files that were added before this one, including removed files."""
     unwritten: EntryRun | None = None
-    """Its content, until the background has written it."""
+    """The file's entries, which are kept in memory until the background has written them."""
 
 
 class LogArchive:
-    """The files of one group's archive. Use it in turns; only `read` and `size_bytes` are for any thread.
+    """Manages the files of one group's log archive. Use it in turns; only `read` and `size_bytes` are for any thread.
 
     Invariant: the files follow each other without a gap. `submit` writes and removes them in the order of the calls.
     """

@@ -18,7 +18,7 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Finding:
-    """A remark on a file. If `is_damage` is False, the next start repairs it."""
+    """A problem that the check has found in a file. If `is_damage` is False, the next start repairs it."""
 
     path: str
     offset: int
@@ -27,7 +27,10 @@ class Finding:
 
 
 def check_directory(disk: Disk, directory: str = "raft") -> list[Finding]:
-    """All findings about identity, log and meta snapshot, sorted; raises `ReleaseTooOld`. The node must not run."""
+    """Check the identity, the log and the meta snapshot of a stopped node, and return the sorted findings.
+
+    Raises `ReleaseTooOld` if the directory has a later format.
+    """
     findings: list[Finding] = []
     found_identity = _attempt(findings, IdentityStore(disk).load)
     found_snapshot = _attempt(findings, MetaSnapshotFile(disk).load)
@@ -89,7 +92,7 @@ def _tail(journal: Recovered, directory: str) -> list[Finding]:
 
 
 def _meta_log_behind(journal: Recovered, snapshot: StoredSnapshot | None, disk: Disk) -> list[Finding]:
-    """The meta log may drop only entries that its snapshot contains."""
+    """Return a finding if the meta log has dropped entries that the meta snapshot does not contain."""
     log = journal.groups.get(META_GROUP)
     if log is None or not log.base.present or log.base.snapshot.index == 0:
         return []

@@ -23,9 +23,15 @@ from iotdb_cluster.types.disk import Bytes, DirectorySize
 
 LOCK_FILE = "lock"
 PRIVATE_DIRECTORY = "raft"
-"""Only the owner may read the log, because it holds password hashes. Everybody may read the data files."""
+"""The directory of the log, which only its owner may read because it holds password hashes.
+
+Everybody may read the data files.
+"""
 MANY_FILES = 1_000
-"""With more files in a directory, opening syncs their file system once. Years of data would need a sync for each."""
+"""The number of files in a directory above which a start syncs the whole file system instead of each file.
+
+Years of data would otherwise need very many syncs.
+"""
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
 _NO_LINKS = frozenset({errno.EPERM, errno.EACCES, errno.EXDEV, errno.EMLINK, errno.EOPNOTSUPP, errno.ENOSYS})
@@ -78,7 +84,7 @@ class RealAppendFile:
     """
 
     def __init__(self, path: str, descriptor: int, witness: int, size: int, ballast: Ballast) -> None:
-        """`witness` is the same file, opened a second time before the first write."""
+        """Wrap an open file. `witness` is a second descriptor of the same file, opened before the first write."""
         self._path = path
         self._ballast = ballast
         self._descriptor = descriptor
@@ -96,7 +102,7 @@ class RealAppendFile:
         self._ballast.with_room(write, len(data), before_repeat=self._check_earlier_writes)
 
     def _check_earlier_writes(self) -> None:
-        """Raise unless all earlier bytes are durable.
+        """Sync the file through its second descriptor, and so raise if an earlier write has failed.
 
         A network file system may report the failure of an earlier write with a later one. Repeating the later one would
         hide that, and so would a sync of the same descriptor. But Linux reports such a failure once to each opening of
@@ -135,7 +141,10 @@ class RealAppendFile:
         return max(0, self._filled_to - self._size)
 
     def fill_ahead(self, count: int) -> None:
-        """Space from `fallocate` would not do: the file system must record the first write to each block of it."""
+        """Write `count` more zeros beyond the end of the data, so that later appends need not grow the file.
+
+        Space from `fallocate` would not do: the file system must record the first write to each block of it.
+        """
         start = self._size + self.bytes_ahead()
         self._guarded("write", lambda: self._write_at(bytes(count), start))
         self._filled_to = start + count
@@ -377,7 +386,7 @@ class RealDisk:
             return self.ballast.free_bytes()
 
     def probe_free_space(self, most_bytes: int) -> None:
-        """Before a node starts, find out whether there is room to write its files again, up to `most_bytes`.
+        """Test, before a node starts, whether the disk grants enough space to rewrite its files, up to `most_bytes`.
 
         The last process may have exited because space was refused. This one must not begin the same work again.
         """
@@ -437,7 +446,10 @@ class RealDisk:
         return descriptor
 
     def _note_owner(self, lock: int) -> None:
-        """The process id only serves the refusal of a second process. So a start without room goes on without it."""
+        """Write this process's id into the lock file, if the disk has space for that.
+
+        The id only serves the message that refuses a second process, so a start goes on without it.
+        """
         if self.ballast.is_needed_for(0):
             self.ballast.give_up(SLACK_BYTES)
         try:

@@ -9,9 +9,9 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import NodeId
 
 OWN_DIRECTORIES = ("raft", "data", "repair", "damaged")
-"""They belong to the identity of a node, unlike its configuration and its logs.
+"""The subdirectories that belong to the identity of a node, unlike its configuration and its log messages.
 
-The log moves first. After a crash, the earlier node then cannot take part without its data.
+The Raft log is moved first. After a crash, the earlier node then cannot take part without its data.
 """
 OWN_FILES = (IDENTITY_FILE, *OWN_DIRECTORIES)
 
@@ -35,12 +35,17 @@ def earlier_stores(disk: Disk) -> list[str]:
 
 
 def is_partly_aside(disk: Disk, identifier: NodeId) -> bool:
-    """True if a crash has interrupted `set_node_aside`. A new log would send the rest to a second directory."""
+    """Return True if a crash has interrupted `set_node_aside`.
+
+    No new log may be created then, because the remaining files would go to a second directory.
+    """
     return not disk.exists("raft") and disk.exists(next(_names(identifier)))
 
 
 def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> str:
-    """Return the subdirectory with the earlier files. After a crash, a second call goes on with the same one.
+    """Move the earlier node's files into a subdirectory, write the successor's identity, and return the subdirectory.
+
+    After a crash, a second call continues with the same subdirectory.
 
     `earlier` is None if the identity is missing or damaged. No node may use the directory meanwhile.
     """

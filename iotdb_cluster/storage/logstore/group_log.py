@@ -76,7 +76,7 @@ class SegmentUse:
 
 
 class GroupLog:
-    """One group's entries, shared with the Raft core.
+    """The journal's in-memory record of one group's log. Its entry objects are shared with the Raft core.
 
     Invariant: the entries follow the snapshot without a gap. `_runs` cover them in order, and `_use` counts their
     sizes.
@@ -86,7 +86,7 @@ class GroupLog:
         self.group = group
         self.base = base
         self.base_sequence = base_sequence
-        """The segment that holds the whole base. Later ones may change it."""
+        """The number of the segment that holds a complete copy of the base. Later segments may change parts of it."""
         self.commit_index: LogIndex = 0
         self.history: History = ()
         self._use = use

@@ -31,7 +31,7 @@ class LocalAddress:
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """Why this directory must not be started: the meta entry at `meta_index` removed its node."""
+    """The record that the meta log entry at `meta_index` has removed this node, so it must not be started again."""
 
     why: str
     removed_at_ms: int
@@ -40,7 +40,7 @@ class Tombstone:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The content of the file.
+    """The content of the file `identity`: a node's identifier, address, cluster and recent starts.
 
     `cluster_id` has 16 bytes. It is None until the node knows its cluster. `starts` begins with the last start that the
     meta log `acknowledged` and ends with the current one. If a peer knows a start that is missing here, the directory
@@ -54,13 +54,13 @@ class Identity:
     starts: tuple[Start, ...] = ()
     tombstone: Tombstone | None = None
     joins: bool = False
-    """The node asks to be added to an existing cluster and never bootstraps one."""
+    """True if the node asks to be added to an existing cluster, and never bootstraps one."""
     format: int = FORMAT_2
-    """Releases that do not read this format must not open the directory. Nothing in it has a later one."""
+    """The directory's format. No file has a later one, and releases that cannot read it must not open the directory."""
     release: str | None = None
     """The release that raised the format."""
     unfit: str | None = None
-    """From format 5 on: why a replica in this directory must never run again, and what to do."""
+    """The reason why a replica in this directory must never run again, with the remedy. It needs format 5."""
 
     @property
     def start(self) -> Start:
@@ -88,7 +88,7 @@ def encode_identity(identity: Identity) -> bytes:
 
 
 def decode_identity(data: bytes, path: str = IDENTITY_FILE) -> Identity:
-    """Raise `Corruption` for damage and `ReleaseTooOld` for a later format."""
+    """Decode the bytes of an identity file. Raises `Corruption` for damage, and `ReleaseTooOld` for a later format."""
     try:
         content = json.loads(data)
         if content.pop("checksum") != _checksum(content):
@@ -147,7 +147,7 @@ class IdentityStore:
         return self._current
 
     def verify(self) -> None:
-        """Raise `Corruption` if the file has been damaged or removed since it was loaded. For any thread."""
+        """Read the file again, and raise `Corruption` if it is damaged or missing. Any thread may call this method."""
         decode_identity(read_stored(self._disk, self._path, uncached=True), self._path)
 
     def rewrite(self) -> None:
@@ -170,7 +170,7 @@ class IdentityStore:
             )
 
     def record_start(self, random: int, address: LocalAddress | None = None) -> Identity:
-        """Count a start. Raise `StartRefused` if the node was removed from its cluster.
+        """Add a new start to the identity's list. Raises `StartRefused` if the node was removed from its cluster.
 
         The list has no limit. Without its oldest starts, an old copy would be accepted after enough starts of its own.
         """
@@ -181,7 +181,7 @@ class IdentityStore:
         return self._write(replace(current, starts=starts, address=address or current.address))
 
     def acknowledge_start(self, start: Start) -> Identity:
-        """The meta log knows `start`, so older ones can go. An old acknowledgement changes nothing.
+        """Record that the meta log knows `start`, and forget the older starts. An old acknowledgement changes nothing.
 
         Raise `Fault` if this directory should know `start` and does not: then it is an old copy of a disk.
         """
@@ -205,7 +205,7 @@ class IdentityStore:
         return self._write(replace(self.current, identifier=identifier))
 
     def join(self) -> Identity:
-        """The node asks to be added to an existing cluster. Ignored once it is in one."""
+        """Record that the node asks to be added to an existing cluster. This is ignored once it is in a cluster."""
         if self.current.joins or self.current.cluster_id is not None:
             return self.current
         return self._write(replace(self.current, joins=True))
@@ -222,18 +222,24 @@ class IdentityStore:
         return self._write(replace(current, cluster_id=cluster_id))
 
     def require_format(self, number: int) -> None:
-        """Keep releases that do not read this format from opening the directory. Call it before it is used."""
+        """Raise the directory's format to `number`, so that older releases refuse to open it.
+
+        Call this method before anything is written in that format.
+        """
         if number > self.current.format:
             self._write(replace(self.current, format=number, release=VERSION))
 
     def record_removal(self, tombstone: Tombstone) -> Identity:
-        """The node was removed: never start this directory again. The first tombstone stays."""
+        """Record that the node was removed, so that this directory never starts again. The first tombstone stays."""
         if self.current.tombstone is not None:
             return self.current
         return self._write(replace(self.current, tombstone=tombstone))
 
     def record_unfit(self, why: str) -> None:
-        """Never start this directory again. At its next start, the nodes that know the reason may be down."""
+        """Record why this directory must never start again.
+
+        At its next start, the nodes that know the reason may be down.
+        """
         self.require_format(Feature.LOG_CHECKS.first_format)
         self._write(replace(self.current, unfit=why))
 

@@ -6,6 +6,10 @@ segments and removes old ones after copying what is still needed into the newest
 *Notes* are commit indexes and histories. The `note_...` methods cause no sync: notes are written with the next batch,
 or by `maintain` once writes pause. A *mark* is a batch without records of the log. It shows that the batches before it
 were synced, so that damage in them is not mistaken for a torn write.
+
+The log is a series of files called *segments*, which all groups share. The invariant is that everything a group still
+needs is in the segments from `needed_from` on. So an idle group does not keep old segments alive: its few entries and
+its *base* (term, vote and snapshot point) are *carried over* into the newest segment before the oldest one is removed.
 """
 
 from collections import Counter
@@ -54,20 +58,23 @@ from iotdb_cluster.types.membership import Membership
 _log = structlog.get_logger(__name__)
 _T = TypeVar("_T")
 _BASES_BYTES = 1024
-"""The room that a segment must have for the base of each group."""
+"""The bytes that a segment must allow for each group's base: its term, vote and snapshot point."""
 
 NOTES_SYNC_MS = 1_000
 """Notes are synced once writes have paused for this long. An earlier sync could delay the next write."""
 
 _SMALL_BATCH_BYTES = 8_192
-"""Zeros ahead of a larger batch would cost the disk about as many bytes as they save."""
+"""The largest batch that counts as small. Zeros ahead of a larger one would cost about as much as they save."""
 
 FILL_AFTER_BATCHES = 32
-"""A segment is filled ahead after so many small batches in a row. Then more of them are likely to follow."""
+"""The number of small batches in a row after which a segment is filled ahead with zeros.
+
+More small batches are then likely to follow.
+"""
 
 
 class _Writer:
-    """The newest segment.
+    """Appends batches to the newest segment of the log.
 
     Invariant: everything before `durable_to` was synced. Outside of a sync only marks and notes follow it.
     """
@@ -119,7 +126,10 @@ class Journal:
         settings: JournalSettings | None = None,
         syncs: Durations | None = None,
     ) -> None:
-        """`syncs` is told how long each sync of a batch took."""
+        """Create a journal in `directory` without reading it yet.
+
+        `syncs` records how long each sync of a batch takes.
+        """
         self._disk = disk
         self._directory = directory
         self._settings = settings or JournalSettings()
@@ -133,7 +143,7 @@ class Journal:
         self._small_batches = 0
         """How many small batches were written since the last large one."""
         self._has_mark = True
-        """False if no mark follows the last batch."""
+        """True if a mark follows the last batch, which shows that the batch was synced."""
         self._quiet_at = -1
         """The length of the newest segment after the last `maintain`. While it stays the same, the log is quiet."""
         self._now_ms = 0
@@ -144,11 +154,11 @@ class Journal:
         self._new_commits: set[GroupId] = set()
         self._new_histories: set[GroupId] = set()
         self._notes_sync_at_ms: int | None = None
-        """When to sync the notes of a pause; None if there are none."""
+        """When to sync the notes that were written while the log was quiet, or None if there are none."""
         self._spares: list[str] = []
         """Files of removed segments. New segments overwrite them, which makes their syncs faster."""
         self._damaged_up_to = 0
-        """The segments up to this one must go, because it is damaged."""
+        """The number of the last damaged segment. It must be removed, with all segments before it."""
         self._noted_newest = 0
 
     def recover(
@@ -172,18 +182,18 @@ class Journal:
         return groups
 
     def use_format(self, number: int) -> None:
-        """The cluster has this format. The caller has raised the format of the directory."""
+        """Record that the cluster has at least this format. The caller must have raised the directory's format."""
         self.format = max(self.format, number)
 
     def note_commit(self, group: GroupId, index: LogIndex) -> None:
-        """The entries up to `index`, which are durable here, are committed."""
+        """Note that a group's entries up to `index`, which are durable here, are committed. This causes no sync."""
         log = self._state.groups[group]
         if index > log.commit_index:
             log.commit_index = index
             self._new_commits.add(group)
 
     def note_history(self, group: GroupId, history: History) -> None:
-        """Keep the history of the entries that the log drops."""
+        """Note the history of terms of the entries that a group's log drops. This causes no sync."""
         log = self._state.groups[group]
         if history != log.history:
             log.history = history
@@ -203,7 +213,7 @@ class Journal:
             self._save(EntriesRecord(group, entries))
 
     def save_snapshot_point(self, group: GroupId, last: EntryId, membership: Membership, drop_log: bool) -> None:
-        """The log now begins after `last`. `drop_log` removes all later entries, too."""
+        """Save that a group's log now begins after `last`. With `drop_log`, all later entries are removed, too."""
         self._save(SnapshotPointRecord(group, last, membership, drop_log))
 
     def create_group(self, group: GroupId) -> HardState:
@@ -229,12 +239,12 @@ class Journal:
             self._new_histories.add(group)
 
     def mark_of(self, group: GroupId) -> LeftMark | None:
-        """The mark of an earlier replica of this group, if there was one."""
+        """Return the term, vote and last entry that an earlier replica of this group has left, if there was one."""
         log = self._state.groups.get(group)
         return None if log is None else log.base.mark
 
     def dropped_history(self, group: GroupId) -> CommittedHistory:
-        """What a dropped replica had committed. It is empty for any other group."""
+        """Return the committed history of a dropped replica. It is empty for any other group."""
         log = self._state.groups.get(group)
         if log is None or log.base.present:
             return CommittedHistory((), 0)
@@ -265,7 +275,10 @@ class Journal:
         return {sequence: length for sequence, length in lengths.items() if self.needs(sequence)}
 
     def verify_segment(self, sequence: int, length: int) -> None:
-        """Raise `Corruption` if a segment of `durable_lengths` is damaged, or was removed since. For any thread."""
+        """Raise `Corruption` if a segment that `durable_lengths` has listed is damaged or missing.
+
+        Any thread may call this method.
+        """
         verify_segment(self._disk, self._directory, sequence, length)
 
     def replace_segments(self, up_to: int) -> None:
@@ -444,7 +457,7 @@ class Journal:
         return self._oldest_should_go(is_quiet=is_quiet)
 
     def _note_newest(self) -> None:
-        """Let a start notice if the newest segment is gone."""
+        """Record the number of the newest segment beside the log, so that a start notices if that segment is gone."""
         sequence = self._current.header.sequence
         if sequence != self._noted_newest and supports(self.format, Feature.NEWEST_SEGMENT) and self._has_room_for(0):
             note_newest(self._disk, self._directory, sequence)
@@ -500,7 +513,10 @@ class Journal:
             self._disk.remove(self._spares.pop())
 
     def _oldest_should_go(self, *, is_quiet: bool) -> bool:
-        """True if no group needs the oldest segment, or if the log has damage, or too many bytes or files."""
+        """Return True if the oldest segment should be removed now.
+
+        That is so if no group needs it, or if the log has damage, too many bytes or too many files.
+        """
         state = self._state
         if not state.older:
             return False
@@ -516,7 +532,7 @@ class Journal:
 
     @property
     def _segment_limit(self) -> int:
-        """Size at which a segment ends. It must exceed by far the bases and histories of all groups."""
+        """The size at which a segment ends. It must be far larger than the bases and histories of all groups."""
         logs = self._state.groups.values()
         carried = sum(_BASES_BYTES + 4 * TERM_START_BYTES * len(log.history) for log in logs)
         return max(self._settings.segment_max_bytes, carried)

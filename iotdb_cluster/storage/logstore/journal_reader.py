@@ -30,7 +30,9 @@ class Recovered:
 
 
 def read_journal(disk: Disk, directory: str) -> Recovered:
-    """Read all segments that count. Only the newest may have a torn tail, which is left to the caller.
+    """Read and replay all segments that are still needed.
+
+    Only the newest may have a torn tail, which is left to the caller.
 
     Raise `Corruption` for a segment that is missing, damaged or not continued by the next one.
     """

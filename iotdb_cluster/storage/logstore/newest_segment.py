@@ -11,13 +11,13 @@ _SUFFIX = ".newest"
 
 
 def noted_newest(disk: Disk, directory: str) -> int:
-    """The log has reached at least this segment. 0 if that is not known."""
+    """Return the number of the segment that was last recorded as the newest, or 0 if none was."""
     names = [name.removesuffix(_SUFFIX) for name in disk.list_directory(directory) if name.endswith(_SUFFIX)]
     return max(filter(None, map(sequence_of, names)), default=0)
 
 
 def note_newest(disk: Disk, directory: str, sequence: int) -> None:
-    """Record that this segment exists."""
+    """Record that the segment `sequence` is the newest one."""
     noted = noted_newest(disk, directory)
     if not noted:
         disk.append(_path(directory, sequence)).close()

@@ -71,7 +71,7 @@ class EntriesRecord:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPointRecord:
-    """The log begins after `last`. `drop_log` removes all later entries, too."""
+    """A record that a group's log begins after `last`. With `drop_log`, all later entries are removed, too."""
 
     group: GroupId
     last: EntryId
@@ -81,7 +81,7 @@ class SnapshotPointRecord:
 
 @dataclass(frozen=True, slots=True)
 class ResetRecord:
-    """A replica was created or dropped: `base` and an empty log."""
+    """A record that a replica was created or dropped. The group then has `base` and an empty log."""
 
     group: GroupId
     base: GroupBase
@@ -101,7 +101,10 @@ class CarriedRecord:
 
 @value
 class CommitIndexRecord:
-    """From format 5 on: the entries up to `index` are committed. It holds until a new replica is created."""
+    """A record that a group's entries up to `index` are committed. It needs format 5.
+
+    It is valid until a new replica of the group is created.
+    """
 
     group: GroupId
     index: LogIndex
@@ -109,7 +112,10 @@ class CommitIndexRecord:
 
 @dataclass(frozen=True, slots=True)
 class HistoryRecord:
-    """From format 5 on: the history of the entries that the log no longer has. It holds as long as the commit index."""
+    """A record of the history of terms of the entries that a group's log no longer has. It needs format 5.
+
+    It is valid until a new replica of the group is created.
+    """
 
     group: GroupId
     history: History
@@ -120,7 +126,7 @@ Record = LogRecord | CommitIndexRecord | HistoryRecord
 
 
 def stored_size(entries: Sequence[Entry]) -> int:
-    """Bytes of these entries in a record."""
+    """Return the number of bytes that these entries take in a record."""
     return sum(map(len, map(_BODY_OF, entries))) + ENTRY_OVERHEAD_BYTES * len(entries)
 
 

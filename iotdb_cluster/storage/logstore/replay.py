@@ -125,5 +125,5 @@ class Replay:
         return {group: (replay.base, replay.entries()) for group, replay in sorted(self._groups.items())}
 
     def finish(self, use: SegmentUse) -> dict[GroupId, GroupLog]:
-        """All groups in ascending order. `use` counts the bytes they need."""
+        """Return the logs of all groups in ascending order, and count the bytes that they need in `use`."""
         return {group: self._groups[group].finish(group, use) for group in sorted(self._groups)}

@@ -33,7 +33,10 @@ class SalvagedLog:
         return max([self.snapshot, *(entry.id for entry in self.entries)])
 
     def after(self, covered: EntryId) -> list[Entry]:
-        """The entries that follow another. One whose term falls was replaced by a record that is lost."""
+        """Return the salvaged entries after `covered`.
+
+        An entry with a lower term than the one before it is left out, because a lost record had replaced it.
+        """
         following: list[Entry] = []
         for entry in self.entries:
             if entry.index > covered.index and entry.term >= (following[-1] if following else covered).term:
@@ -41,12 +44,15 @@ class SalvagedLog:
         return following
 
     def lost_after(self, covered: EntryId) -> int:
-        """How many entries are known to be missing after another."""
+        """Return how many entries after `covered` are known to be missing."""
         return max(0, self.last.index - covered.index - len(self.after(covered)))
 
 
 def salvage_logs(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId, SalvagedLog]:
-    """Replay every batch that has its checksum. `damage` is the reason why the log cannot be read as a whole."""
+    """Return what can be read of each group's log, by replaying every batch with a correct checksum.
+
+    `damage` is the reason why the log cannot be read as a whole.
+    """
     replay = Replay()
     sequences = segment_sequences(disk, directory)
     # Any damage may have taken the last entries of a group, unless the group has appended others afterwards.
@@ -88,7 +94,7 @@ def _batches(data: bytes, sequence: int) -> Iterator[list[Record] | None]:
 
 
 def _is_replayed(replay: Replay, records: Sequence[Record], sequence: int) -> bool:
-    """False if the records contradict older ones, which a lost record had replaced."""
+    """Apply the records, and return False if they contradict older ones that a lost record had replaced."""
     try:
         replay.apply(iter(records), sequence)
     except MalformedInput:

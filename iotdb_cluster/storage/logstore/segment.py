@@ -28,7 +28,7 @@ SEGMENT_HEADER_BYTES = _SEGMENT.size
 BATCH_HEADER_BYTES = _BATCH.size
 _SUFFIX = ".log"
 _CHECKED_AT_ONCE = 5 * 1024
-"""`crc32` releases the interpreter lock above this size."""
+"""The most bytes to checksum in one call. Above this size, `crc32` releases the interpreter lock."""
 NO_BATCH = "no undamaged batch begins here"
 
 
@@ -106,7 +106,7 @@ class SegmentScan:
 
     @property
     def needed_from(self) -> int:
-        """The oldest segment that counted when the last batch was written."""
+        """The oldest segment that was still needed when the last batch was written."""
         return self.batches[-1].needed_from if self.batches else self.header.needed_from
 
 
@@ -137,7 +137,10 @@ def finish_batch(data: bytearray, header: SegmentHeader, end: SegmentEnd, *, dur
 
 
 def _checksum_in_turn(data: memoryview) -> int:
-    """CRC-32 that keeps the interpreter lock. To get it back would take longer, while all writes wait for this one."""
+    """Compute a CRC-32 without releasing the interpreter lock.
+
+    Getting the lock back would take longer than the checksum, while all writes wait for this one.
+    """
     checksum = 0
     for start in range(0, len(data), _CHECKED_AT_ONCE):
         checksum = crc32(data[start : start + _CHECKED_AT_ONCE], checksum)
@@ -169,7 +172,7 @@ def read_segment(path: str, data: bytes, sequence: int) -> SegmentScan:
 
 
 def intact_batches(data: bytes, sequence: int) -> Iterator[Batch]:
-    """For a rescue: each batch that names this segment and its own position, and whose records have their checksum.
+    """Yield, for a rescue, each batch that names this segment and its own position, and has intact records.
 
     The checksum of a batch's header is not compared, because it depends on the segment's header, which may be lost.
     """

@@ -10,7 +10,7 @@ SMALLEST_BYTES = 4096
 
 @dataclass(frozen=True, slots=True)
 class JournalSettings:
-    """Sizes in bytes. The log takes at most about twice the needed bytes plus six segments.
+    """The sizes and limits of the log's segments. The log takes at most about twice the needed bytes plus six segments.
 
     While nothing is written, it shrinks to twice the needed bytes plus `quiet_slack_bytes`.
     """
@@ -20,9 +20,9 @@ class JournalSettings:
     """Most bytes that one `maintain` rewrites, so that it does not delay a turn."""
     quiet_slack_bytes: int = 2 * MIB
     spares_max_count: int = 3
-    """Files of removed segments that wait to be overwritten by new ones."""
+    """The maximum number of files of removed segments that are kept to be overwritten by new segments."""
     busy_segment_ms: int = 10_000
-    """Remove these files if the newest segment is not full after this time."""
+    """The spare files of old segments are removed if the newest segment is not full after this time."""
     small_segments_max_count: int = 8
     """Limit on small segments. Every start begins a new segment, however small the last one is."""
 

@@ -25,7 +25,10 @@ class StoredSnapshot:
 
 
 class MetaSnapshotFile:
-    """Holds the newest snapshot. It is durable when `save` returns; only then may the log drop its entries."""
+    """The file with the newest snapshot of the meta group.
+
+    The snapshot is durable when `save` returns. Only then may the log drop its entries.
+    """
 
     def __init__(self, disk: Disk, path: str = META_SNAPSHOT_FILE) -> None:
         self._disk = disk
@@ -45,7 +48,10 @@ class MetaSnapshotFile:
         return self._decode(read_stored(self._disk, self._path))
 
     def verify(self) -> None:
-        """Raise `Corruption` if the file has been damaged or removed since it was loaded or saved. For any thread."""
+        """Raise `Corruption` if the file has been damaged or removed since it was loaded or saved.
+
+        Any thread may call this method.
+        """
         if self._must_exist:
             self._decode(read_stored(self._disk, self._path, uncached=True))
 

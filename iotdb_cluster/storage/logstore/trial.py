@@ -8,7 +8,10 @@ from iotdb_cluster.storage.logstore.segment import segment_name
 from iotdb_cluster.types.disk import Disk
 
 TRIAL_FILE = f"raft/{segment_name(0)}{TEMPORARY_SUFFIX}"
-"""It is named like an unfinished segment, so the next start removes it. No segment has the number 0."""
+"""The file that a trial sync writes to. It is named like an unfinished segment, so the next start removes it.
+
+No segment has the number 0.
+"""
 
 TRIAL_FILE_MAX_BYTES = 4_096
 

@@ -81,13 +81,16 @@ def database_hash(database: str, seed: int = HASH_SEED) -> int:
 
 @lru_cache(maxsize=4096)
 def slot_of(database: str, slot_count: int = SLOT_COUNT, seed: int = HASH_SEED) -> Slot:
-    """The slot of a database. Java's remainder takes the sign of the hash, hence `abs` before `%`."""
+    """Return the hash slot of a database. Java's remainder takes the sign of the hash, hence `abs` before `%`."""
     return abs(database_hash(database, seed)) % slot_count
 
 
 @dataclass(frozen=True)
 class SlotMap:
-    """The slots of all databases. Each spread one has a slot for each bucket, after those of IoTDB 0.10.
+    """Maps databases and devices to their slots.
+
+    An ordinary database has one of the 10,000 slots of IoTDB 0.10. A sharded (spread) database has a slot for each of
+    its buckets, numbered after those.
 
     `spread` only grows, even if a database is dropped. So the map of a data group is a prefix of the meta group's.
     """
@@ -119,6 +122,6 @@ class SlotMap:
         return {slot_of(database)} if first is None else {first + bucket_of(device) for device in devices}
 
     def buckets_in(self, database: str, slots: Iterable[Slot]) -> Buckets | None:
-        """The buckets of a database among some slots; None if it is not spread."""
+        """Return the buckets of a database that have one of these slots, or None if the database is not sharded."""
         first = self._firsts.get(database)
         return None if first is None else frozenset(slot - first for slot in slots if 0 <= slot - first < BUCKETS)

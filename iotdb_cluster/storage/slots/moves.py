@@ -1,8 +1,18 @@
-"""Moves of slots from one group to another, as pure values.
+"""Describes moves of slots from one data group to another, as pure values.
 
-The meta log holds the plan and the decision of each move (`MoveBook`), the groups' logs hold its steps (`GroupSlots`).
-Late and repeated entries have no effect. A leader derives its next entry from the applied state of both logs
-(`due_steps`, `due_reports`).
+A move involves three Raft logs that share no transaction: those of the *source* group, of the *target* group and of the
+meta group. The invariant is that at most one group accepts writes to a slot at any time.
+
+1. The target copies the *bulk* of the data while the source still takes writes.
+2. The source logs FENCE, which stops the writes. The target fetches the rest, and logs INSTALL.
+3. The meta log decides. After a *flip*, the target owns the slots and logs OPEN, and the source logs RELEASE to delete
+   its copy. After an *abort*, the source logs UNFENCE, and the target logs DISCARD.
+
+The meta log holds the plan and the decision of each move (`MoveBook`), and the groups' logs hold its steps
+(`GroupSlots`). A leader derives its next entry from the applied state of both logs (`due_steps`, `due_reports`).
+
+Late and repeated entries have no effect, because each slot remembers the *rank* of its last step. For example, UNFENCE
+of move 7 has the rank (7, 2), so a delayed FENCE of that move, with the rank (7, 1), is ignored.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -17,7 +27,7 @@ from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 
 class MoveStep(Enum):
-    """A step in a group's own log."""
+    """A step of a move that the source or target group records in its own log."""
 
     FENCE = "fence"
     INSTALL = "install"
@@ -28,7 +38,7 @@ class MoveStep(Enum):
 
 
 class Decision(Enum):
-    """How a move ends. The first one in the log stands."""
+    """The meta log's decision on how a move ends. The first decision in the log stands."""
 
     FLIPPED = "flipped"
     ABORTED = "aborted"
@@ -58,7 +68,10 @@ RANK = {
     MoveStep.OPEN: 2,
     MoveStep.DISCARD: 2,
 }
-"""Within one move, a step has an effect only if its rank is higher than the last one's. An unmoved slot has rank 0."""
+"""The rank of each step. Within one move, a step has an effect only if it outranks the slot's last step.
+
+A slot that has never moved has rank 0.
+"""
 
 LAST_RANK = 2
 
@@ -107,7 +120,7 @@ _Change = Callable[[MoveRecord], MoveRecord]
 
 @dataclass(frozen=True, slots=True)
 class MoveBook:
-    """Every move that is not over, by number. `newest` is the last number given.
+    """The meta group's list of all unfinished moves, sorted by number. `newest` is the last number given out.
 
     Each method returns the book after an entry of that kind, or the book itself if the entry has no effect.
     """
@@ -125,7 +138,7 @@ class MoveBook:
 
     @property
     def targets(self) -> dict[Slot, NodeId]:
-        """Where the slots of undecided moves go."""
+        """The target group's header for each slot of an undecided move."""
         undecided = [record.move for record in self.records if record.decision is None]
         return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
 
@@ -166,14 +179,14 @@ class MoveBook:
         return MoveBook((*self.records, MoveRecord(move)), move.number)
 
     def report_copied(self, number: int) -> "MoveBook":
-        """The target has the bulk of the data, so the source may fence."""
+        """Return the book after the report that the target has the bulk of the data, so that the source may fence."""
         return self._changed(number, lambda record: replace(record, copied=True))
 
     def decide(self, number: int, decision: Decision) -> "MoveBook":
         return self._changed(number, lambda record: record if record.decision else replace(record, decision=decision))
 
     def report_ended(self, number: int, group: GroupId) -> "MoveBook":
-        """`group` has applied its last step. The move is dropped once both groups have."""
+        """Return the book after `group` has reported its last step. The move is dropped once both groups have."""
         return self._changed(number, lambda record: replace(record, ended=record.ended | {group}))
 
     def is_readable_behind_fence(self, number: int) -> bool:
@@ -205,7 +218,7 @@ class SlotState:
 
     @property
     def rank(self) -> Rank:
-        """Only a step with a higher rank has an effect."""
+        """The move's number and the rank of this slot's last step. Only a step with a higher rank has an effect."""
         return self.move, RANK[self.step] if self.step else 0
 
     @property
@@ -234,7 +247,10 @@ HELD_SINCE_BOOTSTRAP = SlotState(is_held=True)
 
 @dataclass(frozen=True, slots=True)
 class Adoption:
-    """An entry of a data group: the spread databases from the number `first` on, and its own slots of them."""
+    """A data group's log entry that tells it of new sharded databases, and which of their slots it owns.
+
+    `first` is the position of the first of `databases` among all sharded databases.
+    """
 
     first: int
     databases: tuple[str, ...]
@@ -252,7 +268,7 @@ class GroupSlots:
 
     @classmethod
     def bootstrapped(cls, slots: Iterable[Slot]) -> "GroupSlots":
-        """A group that owns `slots` from its first entry on."""
+        """Return the state of a group that owns `slots` from its first entry on."""
         return cls(dict.fromkeys(slots, HELD_SINCE_BOOTSTRAP))
 
     def state_of(self, slot: Slot) -> SlotState:
@@ -270,7 +286,10 @@ class GroupSlots:
         return frozenset([slot for slot, state in self.known.items() if state.is_serving])
 
     def after_adoption(self, adoption: Adoption) -> "GroupSlots":
-        """Only databases that are new here count, so a late or repeated entry has no effect."""
+        """Return the state after an `Adoption` entry.
+
+        Only databases that are new to this group count, so a late or repeated entry has no effect.
+        """
         skipped = len(self.slot_map.spread) - adoption.first
         if not 0 <= skipped < len(adoption.databases):
             return self
@@ -309,7 +328,9 @@ class GroupSlots:
         return all(state.move == move.number and state.step is MoveStep.INSTALL for state in states)
 
     def after(self, step: MoveStep, move: int, slots: Iterable[Slot]) -> tuple["GroupSlots", tuple[Slot, ...]]:
-        """The slots after an entry, and those on which it had an effect (ascending)."""
+        """Return the state after a step of a move, and the slots on which the step had an effect, in ascending
+        order.
+        """
         changed: dict[Slot, SlotState] = {}
         known, last, state = self.known, NEVER_HELD, NEVER_HELD.after(step, move)
         for slot in sorted(slots):

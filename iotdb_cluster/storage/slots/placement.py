@@ -1,4 +1,4 @@
-"""Where the bytes of the cluster are, and where they should be (docs/internals/moves.md, "Placement")."""
+"""Plans which data group should own each slot, by the size of its data (docs/internals/moves.md, "Placement")."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,22 +17,28 @@ ALL_GROUPS = 0
 """The limit of a database that is spread over all data groups, however many there are."""
 
 WEIGHED_BYTES = 1 << 20
-"""A slot with less data is only counted."""
+"""The size from which a slot is balanced by its bytes. Smaller slots are balanced only by their number."""
 
 _EMPTY_BYTES = 1_024
 """The least weight of a bucket. Smaller sizes are not reported precisely."""
 
 _EMPTY_SHARE_DIVISOR = 10
-"""Each bucket also weighs a tenth of the mean size of the buckets of its database."""
+"""Each bucket's weight is raised by the mean size of its database's buckets, divided by this number."""
 
 _GAP_SHARE = Fraction(3, 4)
-"""A slot moves only if it weighs at most this share of the gap between two groups. A heavier one would reverse it."""
+"""The largest weight of a slot that moves, as a share of the difference in load between the two groups.
+
+A heavier slot would only reverse the imbalance.
+"""
 
 _HEADER_OFFSET = 2**32
-"""Headers have 32 bits and a sign. Less this offset they are negative, and so differ from 0 and from move numbers."""
+"""The offset that is subtracted from a header to get a label that differs from 0 and from all move numbers.
+
+Headers are signed 32-bit numbers, so the result is always negative.
+"""
 
 _TOLERANCE = 20
-"""Groups are even if they differ by no more than a 20th of their mean."""
+"""Groups count as balanced if their loads differ by at most their mean load divided by this number."""
 
 Sizes = Mapping[str, Mapping[Slot, int]]
 """The bytes of each database in each of its slots."""
@@ -42,9 +48,10 @@ Sizes = Mapping[str, Mapping[Slot, int]]
 class Placement:
     """The part of the meta group's state that decides which slots move.
 
-    `limits` has the most data groups of each spread database, or `ALL_GROUPS`, or `AUTO_GROUPS`. `wanted` is the plan:
-    the owners of slots that are not left to the count of slots. `due` are the databases that wait for a plan, or `root`
-    for all. `round` counts the changes of both, so that a plan for an earlier state has no effect.
+    `limits` has the maximum number of data groups for each sharded database, or `ALL_GROUPS`, or `AUTO_GROUPS`.
+    `wanted` is the plan: the intended owner of each slot that is not simply balanced by the number of slots. `due` are
+    the databases that wait for a plan, or `root` for all. `round` counts the changes of `wanted` and `due`, so that a
+    plan for an earlier state has no effect.
     """
 
     limits: Mapping[str, int] = field(default_factory=dict)
@@ -64,12 +71,18 @@ class Placement:
         return replace(self, wanted=wanted, due=frozenset(), round=number + 1) if number == self.round else self
 
     def after_flip(self, slots: Iterable[Slot], owner: NodeId) -> "Placement":
-        """The plan forgets buckets that have arrived. Other slots stay in it, or their count could move them on."""
+        """Return the placement after `slots` have moved to `owner`.
+
+        The plan forgets buckets that have arrived. Other slots stay in it, or balancing by number could move them on.
+        """
         done = {slot for slot in slots if slot >= SLOT_COUNT and self.wanted.get(slot) == owner}
         return replace(self, wanted={slot: header for slot, header in self.wanted.items() if slot not in done})
 
     def after_sizes(self, table: PartitionTable, sizes: Sizes) -> "Placement":
-        """The first report of the buckets of a database replaces the size that it had as a whole."""
+        """Return the placement with newly reported sizes.
+
+        The first report of the buckets of a database replaces the size that it had as a whole.
+        """
         found = dict(self.sizes)
         for database, reported in sizes.items():
             own = table.slot_map.slots_of(database)
@@ -79,7 +92,10 @@ class Placement:
         return replace(self, sizes=found)
 
     def without(self, database: str) -> "Placement":
-        """A dropped database keeps its slots, which a new one of that name gets."""
+        """Return the placement without the sizes of a dropped database.
+
+        The database keeps its slots, which a new one of that name gets.
+        """
         return replace(self, sizes={other: sizes for other, sizes in self.sizes.items() if other != database})
 
     def most_groups(self, database: str) -> int:
@@ -114,7 +130,9 @@ class Placement:
         spare_bytes: Mapping[NodeId, int],
         linkers: Linkers = NO_LINKERS,
     ) -> dict[Slot, NodeId]:
-        """The next `wanted`. Whole databases are evened out among all groups, and each spread one among its own.
+        """Compute the next `wanted`, the planned owner of each slot.
+
+        Unsharded databases are balanced among all groups, and each sharded one among its own groups.
 
         `spare_bytes` has the free disk of the nodes that may take part in regrouping. It needs all of them.
         """
@@ -157,7 +175,10 @@ class Placement:
         choices: Sequence[Sequence[NodeId]],
         budget: DiskBudget,
     ) -> dict[Slot, NodeId] | None:
-        """The owners of the buckets in the choice of groups that has most of them already. None without room."""
+        """Plan a database's buckets for the choice of groups that already holds most of its data.
+
+        Returns the owner of each bucket, or None if a node lacks the disk space for that.
+        """
         groups = max(choices, key=lambda groups: sum([weights[slot] for slot in weights if owners[slot] in groups]))
         planned = evened(weights, owners, groups)
         moving_bytes = Counter[tuple[NodeId, NodeId]]()
@@ -175,13 +196,16 @@ class Placement:
         return {slot: size for slot, size in found.items() if size >= WEIGHED_BYTES}
 
     def _weights_of_buckets(self, table: PartitionTable, database: str) -> dict[Slot, int]:
-        """Empty buckets have a weight, too, because new devices go there."""
+        """Return the weight of each bucket of a database.
+
+        Empty buckets weigh something, because new devices go there.
+        """
         sizes = self.sizes.get(database, {})
         least = _EMPTY_BYTES + sum(sizes.values()) // (_EMPTY_SHARE_DIVISOR * BUCKETS)
         return {slot: least + sizes.get(slot, 0) for slot in table.slot_map.slots_of(database)}
 
     def splits(self, table: PartitionTable, book: MoveBook) -> dict[GroupId, dict[str, BucketSplit]]:
-        """How each group must divide its files, so that every planned move can take whole ones."""
+        """Return how each group must split its files by bucket, so that every planned move can take whole files."""
         # Buckets with the same label may share files. The label names the move, or else the planned owner.
         labels = {
             slot: header - _HEADER_OFFSET for slot, header in self.wanted.items() if header != table.header_of(slot)
@@ -210,13 +234,16 @@ def spaced(ring: Sequence[NodeId], first: NodeId, limit: int) -> list[NodeId]:
 def _fullest_groups(
     weights: Mapping[Slot, int], owners: Sequence[NodeId], staying: Sequence[NodeId], preferred: Sequence[NodeId]
 ) -> list[NodeId]:
-    """As many groups as `preferred` has. Those that hold most of these slots come first, so that little data moves."""
+    """Choose as many groups as `preferred` has, first those that hold most of these slots, so that little moves."""
     held = {header: sum([weight for slot, weight in weights.items() if owners[slot] == header]) for header in staying}
     return sorted(staying, key=lambda header: (-held[header], header not in preferred))[: len(preferred)]
 
 
 def evened(weights: Mapping[Slot, int], owners: Sequence[NodeId], groups: Sequence[NodeId]) -> dict[Slot, NodeId]:
-    """An owner among `groups` for each weighed slot. A slot leaves one of them only if that makes them clearly even."""
+    """Assign each weighted slot to one of `groups`, so that their loads are about equal.
+
+    A slot leaves one of these groups only if that clearly improves the balance.
+    """
     held: dict[NodeId, list[Slot]] = {header: [] for header in groups}
     loads, mean = dict.fromkeys(groups, 0), sum(weights.values()) // len(groups)
     # Slots that can stay come first. The others then go to the lightest group, the largest slot first.

@@ -1,4 +1,4 @@
-"""Finds the slot moves that carry out the plan for bytes, and give the nodes on the ring equal shares of slots."""
+"""Finds the slot moves that carry out the placement plan, and give all nodes equal numbers of hash slots."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,7 +9,7 @@ from iotdb_cluster.storage.slots.table import PartitionTable, SlotTransfer, bala
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 UNDECIDED_MOVES_MAX = 4
-"""Few moves run at the same time, so that each fences its slots only briefly."""
+"""The maximum number of undecided moves. It is small, so that each move fences its slots only briefly."""
 
 SLOTS_PER_MOVE = 256
 
@@ -19,7 +19,7 @@ _NO_PLAN: Mapping[Slot, NodeId] = {}
 def missing_transfers(
     table: PartitionTable, staying: Iterable[NodeId], book: MoveBook, wanted: Mapping[Slot, NodeId] = _NO_PLAN
 ) -> tuple[SlotTransfer, ...]:
-    """The transfers that carry out the plan `wanted`, and give the nodes `staying` equal shares of the slots of names.
+    """Return the transfers that carry out the plan `wanted`, and give the `staying` nodes equal numbers of hash slots.
 
     Undecided moves count as done, so their slots are not moved again. Buckets come in transfers of their own.
     """
@@ -47,7 +47,7 @@ def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTra
 
 
 def moves_in_turn(possible: Sequence[SlotTransfer]) -> Iterator[SlotTransfer]:
-    """The first move of each transfer, then the second one of each, and so on."""
+    """Cut the transfers into moves, and yield the first move of each transfer, then the second of each, and so on."""
     longest = max((len(transfer.slots) for transfer in possible), default=0)
     for first in range(0, longest, SLOTS_PER_MOVE):
         for transfer in possible:

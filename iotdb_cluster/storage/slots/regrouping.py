@@ -17,19 +17,28 @@ def even_count(node_count: int, replica_num: int) -> int:
 
 
 def even_choices(ring: Sequence[NodeId], replica_num: int) -> list[list[NodeId]]:
-    """All ways to choose that many headers. A group has the next nodes on the ring, so they lie at equal distances."""
+    """Return every set of headers whose groups fill all nodes evenly with the fewest groups.
+
+    A group consists of consecutive nodes of the ring, so these headers lie at equal distances.
+    """
     distance = gcd(len(ring), replica_num)
     return [list(ring[first::distance][:BUCKETS]) for first in range(distance)]
 
 
 Linkers = Mapping[NodeId, frozenset[NodeId]]
-"""For the header of each group, the nodes that can link its files into another group: its members, from format 9 on."""
+"""For each group's header, the nodes that can hard-link its files into another group.
+
+These are the group's members, from format 9 on.
+"""
 
 NO_LINKERS: Linkers = {}
 
 
 class DiskBudget:
-    """The bytes that each node can still take for regrouping. A move keeps its old copy until the new one is whole."""
+    """Tracks how much disk space each node can still spend on regrouping databases.
+
+    A move keeps its old copy until the new one is complete.
+    """
 
     def __init__(
         self, ring: Sequence[NodeId], replica_num: int, spare_bytes: Mapping[NodeId, int], linkers: Linkers = NO_LINKERS
@@ -40,7 +49,10 @@ class DiskBudget:
         self._linkers = linkers
 
     def take(self, moving_bytes: Mapping[tuple[NodeId, NodeId], int]) -> bool:
-        """Reserve room for the bytes that move, by source and target. False, without an effect, if a node lacks it."""
+        """Reserve disk space for the bytes that move, which are keyed by source and target.
+
+        Returns False, and reserves nothing, if a node lacks the space.
+        """
         ring, left = self._ring, dict(self._spare_bytes)
         if not left.keys() >= set(ring):
             return False

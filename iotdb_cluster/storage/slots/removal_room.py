@@ -13,7 +13,7 @@ from iotdb_cluster.types.identity import NodeId, Slot
 def bytes_needed(
     roster: Roster, placement: Placement, book: MoveBook, removed: NodeId, *, has_links: bool
 ) -> dict[NodeId, int]:
-    """For each node that stays, the least that its disk grows at some moment of the removal.
+    """Return, for each remaining node, the least additional disk space that it needs at the peak of a removal.
 
     First the groups replace the removed member, and then its slots move. Unless it `has_links`, a member of both groups
     of a move holds its data twice for a while. At best, one move ends before the next one needs room.

@@ -50,12 +50,12 @@ class Roster:
 
     @classmethod
     def bootstrapped(cls, table: PartitionTable) -> "Roster":
-        """The first roster: all nodes of the table are voters and bootstrap the groups."""
+        """Return the first roster, in which all nodes of the table are voters and bootstrap their groups."""
         return cls(Membership(table.identifiers), table, tuple(_bootstrapped(table, node) for node in table.nodes))
 
     @property
     def nodes(self) -> tuple[Node, ...]:
-        """All nodes by identifier, including joining ones."""
+        """All nodes, including joining ones, sorted by identifier."""
         return tuple(sorted((*self.table.nodes, *self.joining), key=lambda node: node.identifier))
 
     def node(self, identifier: NodeId) -> Node | None:
@@ -102,7 +102,7 @@ class Roster:
 
     @cached_property
     def change_under_way(self) -> str | None:
-        """The change that must end before the ring may change again, in words; None if there is none."""
+        """A description of the change that must end before the ring may change again, or None if there is none."""
         on_ring = sorted(self.leaving & self.table.identifiers)
         if on_ring:
             return f"node {on_ring[0]} is leaving"
@@ -119,9 +119,10 @@ class Roster:
 
     # ---- entries of the meta log ----
     def after_adding(self, node: Node) -> "Roster":
-        """ADD_NODE. The same node again changes nothing. Raise `MetadataRefused` if its identifier was in use.
+        """Apply an ADD_NODE entry, and return the roster with `node` as a joining node.
 
-        It replaces a joining node with the same address, which must have lost its directory.
+        The same node again changes nothing. Raises `MetadataRefused` if its identifier is or was in use. The node
+        replaces a joining node with the same address, which must have lost its directory.
         """
         if node == self.node(node.identifier):
             return self
@@ -134,7 +135,9 @@ class Roster:
         return replace(roster, joining=(*roster.joining, node))
 
     def after_removing(self, node: Node, *, is_urgent: bool, moving: str | None = None) -> "Roster":
-        """REMOVE_NODE. Raise `MetadataRefused`, or `ChangeRunning` if another change must end first.
+        """Apply a REMOVE_NODE entry, and return the roster in which the node is leaving or gone.
+
+        Raises `MetadataRefused` if that is impossible, or `ChangeRunning` if another change must end first.
 
         `moving` describes running slot moves, if any. `is_urgent` ignores other changes, because they may wait for this
         node.
@@ -193,10 +196,14 @@ class Roster:
     def after_replicas(
         self, count: int, index: LogIndex, *, moving: str | None = None, may_relieve: bool = False
     ) -> "Roster":
-        """REPLICAS. The same number again changes nothing. Raise `MetadataRefused`, or `ChangeRunning`.
+        """Apply a REPLICAS entry, and return the roster with `count` replicas per group.
+
+        The same number again changes nothing. Raises `MetadataRefused` for an impossible number, or `ChangeRunning` if
+        another change must end first.
 
         Groups that still change their members do not matter: if a new member dies, the number must be lowered again.
-        With `may_relieve`, a lower number does not wait for a removal either, which may lack room for the present one.
+        With `may_relieve`, a lower number does not wait for a removal either, which may lack disk space for the present
+        number.
         """
         most = len(self.staying)
         if not 1 <= count <= most:
@@ -214,7 +221,7 @@ class Roster:
         return replace(self, table=replace(self.table, replica_num=count, meta_index=index))
 
     def after_membership(self, membership: Membership, index: LogIndex) -> "Roster":
-        """A change of the meta group's members.
+        """Return the roster after a change of the meta group's members.
 
         A joining node that is now a voter gets its place on the ring and its group. A node that is no longer a member
         becomes a tombstone.
@@ -254,7 +261,10 @@ class Roster:
         )
 
     def after_report(self, header: NodeId, index: LogIndex, members: frozenset[NodeId]) -> "Roster":
-        """GROUP_MEMBERS: a group committed these voters at `index` of its log. A late report changes nothing."""
+        """Apply a GROUP_MEMBERS entry, which reports that a group has committed these voters at `index` of its log.
+
+        A late report changes nothing.
+        """
         record = self.group(header)
         if record is None or index <= record.index:
             return self

@@ -18,13 +18,22 @@ from iotdb_cluster.types.identity import NodeId
 IDENTIFIERS = range(1, 2**31)
 
 LEAST_REPLICAS = 3
-"""Fewer replicas survive the loss of no node. Places are then chosen for this number, which the cluster may get."""
+"""The smallest number of replicas for which places on the ring are chosen.
+
+With fewer, a group cannot survive the loss of any node, but the cluster may get more replicas later.
+"""
 
 LEAST_GAP = 64
-"""A narrower gap between two nodes is never offered, because removed nodes may have used up its identifiers."""
+"""The narrowest gap between two identifiers that is offered to a new node.
+
+In a narrower gap, removed nodes may have used up all identifiers.
+"""
 
 SUCCESSOR_GAP = 2**16
-"""A node that replaces another one stays so near to it, and leaves the rest of the gap to its own successors."""
+"""The maximum distance between the identifiers of a replaced node and its successor.
+
+The rest of the gap is left to later successors.
+"""
 
 Order = tuple[str, ...]
 """The zones of the nodes, in the order of the ring."""
@@ -59,7 +68,7 @@ def is_safe(order: Order, replica_num: int) -> bool:
 
 
 class _Rating(NamedTuple):
-    """A better ring compares as less."""
+    """A rating of how well a ring spreads its groups over zones. A better ring compares as less."""
 
     is_unsafe: bool
     misplaced: int
@@ -74,7 +83,9 @@ def _rating(order: Order, replica_num: int) -> _Rating:
 
 
 def _misplaced(order: Order) -> int:
-    """With up to three zones: how many nodes must move before further nodes can complete the ring A, B, C, A, B, C.
+    """Count the nodes that must move before more nodes can complete the ring of zones A, B, C, A, B, C.
+
+    The count is 0 unless there are two or three zones.
 
     No other ring of three zones is safe. To count only the unsafe groups would lead into rings that no later node
     can repair.
@@ -104,12 +115,15 @@ def _inserted(order: Order, position: int, zone: str) -> Order:
 
 
 def best_range(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId | None = None) -> range:
-    """The identifiers from which a new node in this zone should draw. It replaces `old`, which is not on `ring`."""
+    """Return the range from which a new node in this zone should draw its identifier.
+
+    `old` is the node that it replaces, if any, which must not be in `ring`.
+    """
     return _after_old(ring, zone, replica_num, old) or _widest_best(ring, zone, replica_num)
 
 
 def is_best_place(ring: Sequence[Place], new: Place, replica_num: int, old: NodeId | None = None) -> bool:
-    """True if no other identifier would be better."""
+    """Return True if no other identifier would give the new node a better place on the ring."""
     if after_old := _after_old(ring, new.zone, replica_num, old):
         return new.identifier in after_old
     return _gives_best_ring(ring, new, replica_num)
@@ -150,7 +164,7 @@ def _gives_best_ring(ring: Sequence[Place], new: Place, replica_num: int) -> boo
 
 
 def _middle_half(gap: range) -> range:
-    """This leaves room for later nodes on both sides."""
+    """Return the middle half of a gap, which leaves identifiers for later nodes on both sides."""
     return gap[len(gap) // 4 : len(gap) - len(gap) // 4]
 
 
@@ -158,7 +172,7 @@ def _middle_half(gap: range) -> range:
 
 
 def first_order(zones: Sequence[str], replica_num: int) -> Order:
-    """The best ring that is found for the seed nodes of a new cluster."""
+    """Return the best order of zones on the ring that is found for the seed nodes of a new cluster."""
     counts = Counter(zones)
     largest_first = sorted(zones, key=lambda zone: (-counts[zone], zone))
     rounds = max(counts.values())
@@ -168,7 +182,10 @@ def first_order(zones: Sequence[str], replica_num: int) -> Order:
 
 
 def seed_ranges(zones: Sequence[str], replica_num: int) -> list[range]:
-    """The identifiers that each seed node may have. All of them compute this, from the same order of `zones`."""
+    """Return the range of identifiers for each seed node, given their zones.
+
+    All seed nodes compute this from the same order of `zones`.
+    """
     if len(zones) <= LEAST_REPLICAS or len(set(zones)) in (1, len(zones)):
         return [IDENTIFIERS] * len(zones)  # All rings are alike.
     width = len(IDENTIFIERS) // len(zones)
@@ -183,14 +200,20 @@ def seed_ranges(zones: Sequence[str], replica_num: int) -> list[range]:
 
 
 def nodes_to_move(ring: Sequence[Place], replica_num: int) -> list[NodeId] | None:
-    """The nodes that make the ring safe if they join again, in this order. None if that is not enough."""
+    """Return the nodes that must join again, in this order, so that the ring survives the loss of any zone.
+
+    The result is None if moving nodes is not enough.
+    """
     order, moved = _improved(order_of(ring), replica_num)
     return [sorted(ring)[at].identifier for at in moved] if is_safe(order, replica_num) else None
 
 
 @lru_cache(maxsize=16)  # A gateway judges the same ring every few seconds.
 def _improved(order: Order, replica_num: int) -> tuple[Order, tuple[int, ...]]:
-    """Move nodes to their best places until the ring is safe, or no move helps. Also returns their first positions."""
+    """Move nodes to their best places until the ring is safe, or no move helps.
+
+    Returns the new order, and the original positions of the moved nodes.
+    """
     origins, moved = list(range(len(order))), []
     while (move := _next_move(order, replica_num)) is not None:
         source, target, order = move
@@ -215,7 +238,9 @@ def _next_move(order: Order, replica_num: int) -> tuple[int, int, Order] | None:
 
 
 def nodes_to_add(zones: Sequence[str], replica_num: int) -> tuple[Counter[str], list[int]]:
-    """The fewest further nodes with which a safe ring exists: for the present zones, and for each new zone.
+    """Return the fewest additional nodes with which a ring can survive the loss of any zone.
+
+    The result has their number for each present zone, and for each new zone.
 
     A zone may have only a minority of each group. So its share of all nodes must not exceed that share of a group.
     """

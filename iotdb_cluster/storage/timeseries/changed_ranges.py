@@ -1,4 +1,4 @@
-"""The times at which the points of a database have changed. Continuous queries compute these windows again."""
+"""Records the time ranges in which a database's points have changed, so that continuous queries recompute them."""
 
 from dataclasses import dataclass, field
 
@@ -10,18 +10,26 @@ from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan
 
 _NEAR = 1_000
-"""Times within this distance share a span, so that most single rows change nothing."""
+"""Timestamps within this distance share one time range, so that most single rows leave the record unchanged."""
 _GAPS_MAX = 16
-"""A batch is split at its largest gaps. Otherwise one late row would mark all times up to the present."""
+"""The number of its largest gaps at which a batch's time range is split.
+
+Otherwise one late row would mark all timestamps up to the present.
+"""
 
 
 class ChangesUnreported(ChangeRunning):
-    """The answer "no" to a `CheckReportedPlan`. An entry has no other way to answer than by its outcome."""
+    """The negative result of a `CheckReportedPlan`: some changes are not reported yet.
+
+    It is an error because a log entry can respond only through its outcome.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ChangedRanges:
-    """The changes that the meta group may not know yet. Needs `Feature.CONTINUOUS_QUERIES`.
+    """The changed time ranges of a database that the meta group may not know yet.
+
+    They need `Feature.CONTINUOUS_QUERIES`.
 
     The manifest stores them, so they stay with the database through snapshots and moves.
     """
@@ -30,7 +38,10 @@ class ChangedRanges:
 
     @property
     def is_recording(self) -> bool:
-        """False until the first round. So a database that no query reads or writes pays nothing."""
+        """True once changes are being recorded, which begins with the first round of taking them.
+
+        So a database that no query reads or writes pays nothing.
+        """
         return self.backlog.round != 0
 
     def has_reported(self, until: int) -> bool:
@@ -38,7 +49,10 @@ class ChangedRanges:
         return self.is_recording and all(span.first > until for span in (*self.backlog.taken, *self.backlog.waiting))
 
     def after_take(self, number: int) -> "ChangedRanges":
-        """Forget the taken changes, and take the waiting ones. Before the first round, anything may have changed."""
+        """Return the state after round `number` ends: the taken changes are forgotten, and the waiting ones are taken.
+
+        Before the first round, anything may have changed. A wrong `number` changes nothing.
+        """
         if number != self.backlog.round:
             return self
         backlog = self.backlog if self.is_recording else Backlog(waiting=(ALL_TIMES,))

@@ -1,4 +1,4 @@
-"""How far the devices of a database have expired, if that is not one time for all of them."""
+"""Tracks how far the points of each device have expired, when the devices of a database have different TTLs."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -10,17 +10,17 @@ from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 @dataclass(frozen=True, slots=True)
 class DeviceExpiry:
-    """Expired times by device or pattern. The manifest stores them."""
+    """The last expired timestamp for each device or pattern with its own TTL. The manifest stores these times."""
 
     times: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """Points up to these times are deleted. Empty if all devices have the time of the database."""
+    """The timestamp up to which points are deleted, by rule. It is empty if all devices follow their database."""
     refused: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """Clients cannot write points up to these times, although their deletion may wait for continuous queries."""
+    """The timestamp up to which clients cannot write, by rule, even while the deletion waits for queries."""
     number: int = 0
     """The highest number of an `ExpirePlan` so far. `refused` and `number` need `Feature.WAITING_EXPIRY`."""
 
     def until(self, device: str, database_until: int) -> int:
-        """The last time at which clients cannot write to a device, given the expired time of its database."""
+        """Return the last timestamp that clients can no longer write to a device, given its database's expiry."""
         deleted = self.deleted_until(device, database_until)
         return max(deleted, expired_for(device, self.refused)) if self.refused else deleted
 
@@ -28,7 +28,7 @@ class DeviceExpiry:
         return expired_for(device, self.times) if self.times else database_until
 
     def latest(self, database_until: int) -> int:
-        """The latest `until` of any device."""
+        """Return the latest timestamp that clients can no longer write to some device."""
         return max([database_until, *self.times.values(), *self.refused.values()])
 
     def all_times(self, database_until: int) -> frozenset[int]:
@@ -36,7 +36,10 @@ class DeviceExpiry:
         return frozenset([database_until, *self.times.values()])
 
     def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
-        """If buckets with other times have moved here, only the time of the database counts until the next expiry."""
+        """Return the expiry after buckets with the expiry `moved` have moved here.
+
+        If the two have different times, only the time of the database counts until the next expiry.
+        """
         newer = moved if moved.number > self.number else self
         return replace(newer, times=self.times if self.times == moved.times else {})
 
@@ -47,7 +50,10 @@ class DeviceExpiry:
         return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))
 
     def reached_before(self, rule: str, before: "DeviceExpiry") -> int:
-        """The time up to which all devices that a rule expires now had expired before, under the same rules."""
+        """Return the time up to which all devices that `rule` expires now had already expired in `before`.
+
+        Both must have the same rules.
+        """
         if not rule.endswith(BELOW):
             return before.times[rule]
         below = rule.removesuffix(BELOW) + "."
@@ -56,7 +62,10 @@ class DeviceExpiry:
         return min([before.times[each] for each in (rule, *included)])
 
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
-        """Paths without wildcards that a rule governs, each with its device. `devices` are at and below its path."""
+        """Return the paths without wildcards that a rule governs, each with its device.
+
+        `devices` are the devices at and below the rule's path, with their measurements.
+        """
         known = dict(devices)
         parents = {device[:at] for device in known for at, sign in enumerate(device) if sign == "."}
         found: list[tuple[str, str]] = []

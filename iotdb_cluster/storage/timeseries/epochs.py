@@ -1,8 +1,14 @@
-"""Remembers which entries have changed which times of a database (docs/internals/storage.md, "Unknown ranges").
+"""Records which log entries have changed which time ranges (docs/internals/storage.md, "Unknown ranges").
 
-That proves that a replica at an earlier entry has the same points in some time range. The record may name too many
-times and too late an entry, but never too few times or too early an entry. Compaction changes no point, so it does not
-change the record.
+A repair may have to copy a time range from a replica that lags. That is safe only if no later entry has changed the
+range. So each database keeps a short list of *epochs*: runs of log entries, each with the time ranges that they
+changed.
+
+For example, if the entries 501 to 900 wrote only today's points, a replica at entry 500 has the right points for
+yesterday.
+
+The record may name too many timestamps and too late an entry, but never too few timestamps or too early an entry.
+Compaction changes no point, so it does not change the record.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,15 +20,16 @@ from iotdb_cluster.types.spans import Span, spans_without
 
 EPOCHS_MAX = 8
 EPOCH_SPANS_MAX = 4
-"""Every job writes the record with the catalog, so it must stay small."""
+"""The maximum number of time ranges per epoch. Every job writes them with the catalog, so they must be few."""
 
 _ALL_TIMES = ((LEAST_TIME, GREATEST_TIME),)
 
 
 class Epoch(NamedTuple):
-    """The entries after the previous epoch and up to `last_index` have written or deleted points only in `spans`.
+    """A run of log entries, with the time ranges in which they have written or deleted points.
 
-    The first epoch of a database has all times.
+    The run begins after the previous epoch and ends at `last_index`. The first epoch of a database covers all
+    timestamps.
     """
 
     last_index: LogIndex
@@ -30,13 +37,16 @@ class Epoch(NamedTuple):
 
 
 def is_unchanged(epochs: Sequence[Epoch], after: LogIndex, first: int, last: int) -> bool:
-    """True if no later entry has changed a point from `first` to `last`. Without epochs, nothing is known."""
+    """Return True if no entry after the index `after` has changed a point from `first` to `last`.
+
+    Without epochs nothing is known, and the result is False.
+    """
     spans = [span for epoch in epochs if epoch.last_index > after for span in epoch.spans]
     return bool(epochs) and not any(since <= last and first <= until for since, until in spans)
 
 
 def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[Span]) -> tuple[Epoch, ...]:
-    """Add the times that the entries of a flush have written or deleted."""
+    """Return the epochs with the time ranges added that a flush's entries have written or deleted."""
     if epochs and not changed:
         return epochs
     spans = _few_spans(changed)
@@ -47,10 +57,10 @@ def after_flush(epochs: tuple[Epoch, ...], covered: LogIndex, changed: Sequence[
 
 
 def _with_two_joined(epochs: tuple[Epoch, ...]) -> tuple[Epoch, ...]:
-    """A join dates the changes of an epoch too late. Choose the one that costs the fewest proofs.
+    """Merge the two adjacent epochs whose merging loses the least information.
 
-    Those are the proofs for times that have not changed again, and for replicas at the entries in between. Long
-    absences count less, because they are rare.
+    A merge dates the changes of the earlier epoch too late. It loses the proofs for time ranges that have not changed
+    again, and for replicas at the entries in between. Long absences count less, because they are rare.
     """
 
     def lost_proofs(at: int) -> float:
@@ -67,7 +77,10 @@ def _with_two_joined(epochs: tuple[Epoch, ...]) -> tuple[Epoch, ...]:
 
 
 def _few_spans(spans: Iterable[Span]) -> tuple[Span, ...]:
-    """Spans that cover these. They leave out the longest gaps, so a late point does not mark all times since."""
+    """Return at most `EPOCH_SPANS_MAX` time ranges that cover `spans`.
+
+    They leave out the longest gaps, so that a late point does not mark all timestamps since.
+    """
     gaps = spans_without(spans)
     outer = [gap for gap in gaps if gap[0] == LEAST_TIME or gap[1] == GREATEST_TIME]
     inner = sorted((gap for gap in gaps if gap not in outer), key=lambda gap: gap[0] - gap[1])

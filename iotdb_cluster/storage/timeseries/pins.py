@@ -7,14 +7,16 @@ from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 
 Pin = FileSet | str
-"""All files of a set, or the schema file of that name."""
+"""What a reader can keep on disk: all files of a set, or the schema file with this name."""
 
 Retired = DataFile | str
 """A file that the catalog no longer names: a data file, or another one by its name."""
 
 
 class Pins:
-    """Counts the readers of each state, so that a reader costs the same however many files there are.
+    """Keeps replaced files on disk until their last reader has ended.
+
+    It counts the readers of each state of the store, so that a reader costs the same however many files there are.
 
     A retired file waits for one pin that holds it. When that pin ends, the file looks for the next one. No new pin
     can hold it, because readers pin only the present state. The lock of the store's state guards all methods.

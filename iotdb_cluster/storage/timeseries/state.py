@@ -109,7 +109,10 @@ class StoreState:
         self.deletions = DeletionList()
         self.next_deletion = 1
         self.deletes = 0
-        """Deletes since the last flush began. Expiry does not count: its last deletion replaces those before it."""
+        """The number of deletes since the last flush began.
+
+        Expiry does not count, as its deletions replace each other.
+        """
         self.removable_bytes = 0
         """The size of files that lost all their points since the last flush began. They go after the next one."""
         self.has_dropped_files = False
@@ -119,7 +122,7 @@ class StoreState:
         self.active_bytes = 0
         self.frozen_bytes = 0
         self.applied_points = 0
-        """The points that came by the log since the start, including those that were read back from it."""
+        """The number of points applied from the log since the start, including those that were replayed."""
         self.pins = Pins()
         self.journal = SchemaJournal()
         """The changes of the schema since the last flush began."""
@@ -141,7 +144,7 @@ class StoreState:
         self.applied = manifest.covered
 
     def freeze(self) -> Unflushed:
-        """Set everything apart that a flush will write. New points go to new memory tables."""
+        """Set aside everything that a flush will write, and direct new points to new memory tables."""
         unflushed = Unflushed(self.journal, self.deletes, self.removable_bytes, self.has_dropped_files)
         with self.lock:
             for database in self.databases.values():
@@ -165,7 +168,9 @@ class StoreState:
             self.has_dropped_files |= unflushed.has_dropped_files
 
     def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
-        """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.
+        """Apply a plan to the state.
+
+        After `RowsNotWritten`, the other rows are written. After any other error, nothing has changed.
 
         A delete affects only the devices of `buckets`. A new database gets `generation`.
         """
@@ -349,7 +354,10 @@ class StoreState:
         return found
 
     def _join_blocks(self, devices: Iterable[str]) -> None:
-        """Join the new blocks in the databases of some devices before they are read. Holds the lock only briefly."""
+        """Merge the newly written blocks in the databases of these devices, before they are read.
+
+        The lock is held only briefly.
+        """
         for path in sorted({device.database for device in map(self.schema.devices.get, devices) if device}):
             self._join_blocks_of(path)
 
@@ -375,7 +383,7 @@ class StoreState:
                     self.frozen_bytes += grown
 
     def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
-        """True if each value of an insert has its series. For any thread, without a lock.
+        """Return True if the series of all values of an insert exist. Any thread may call this, without a lock.
 
         The values of a block must have the types of their series, too.
         """
@@ -475,7 +483,7 @@ class StoreState:
         return rows_of(block, layout.devices), layout
 
     def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:
-        """Divide rows whose devices all exist."""
+        """Split rows by the database of their devices, all of which must exist."""
         database = self.schema.devices[rows.devices[0]].database
         if are_inside(rows.devices, database):
             return [(self.databases[database], rows)]
@@ -559,7 +567,11 @@ class StoreState:
             owner.changes = owner.changes.after_change(*spans)
 
     def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
-        """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""
+        """Delete the series that match `path`, with their points.
+
+        With `is_release`, which is for buckets that have moved away, this also deletes whole rows of devices that have
+        no series left. They would hide rows that return.
+        """
         pattern = Pattern.parse(path)
         self.deletes += 1
         with self.lock:
@@ -620,7 +632,10 @@ class StoreState:
                 self.journal.series_replaced(device, series)
 
     def _check_watches(self, rows: DeviceRows) -> None:
-        """The write wins: an integer that DOUBLE would round is stored, and the widening of its series will fail."""
+        """End the watch on each series that is being widened and gets an integer which DOUBLE would round.
+
+        The write wins: the integer is stored, and the widening of its series will fail.
+        """
         for device, name in broken_watches(self.schema.watched, rows):
             series = self.schema.devices[device].template.measurements[name]
             self._replace_series(device, with_watch(series, None))

@@ -40,7 +40,8 @@ class GroupStore:
     """Applies the log of one data group, and keeps the points in one directory.
 
     The runtime's thread applies plans, and begins and finishes jobs. Any thread may read. One job runs at a time, in
-    any thread. Use `open` to get a store. All but the applying of entries is the work of its parts.
+    any thread. Use `open` to get a store. Everything except applying entries is done by its parts, such as `reads` and
+    `jobs`.
 
     Invariant: the files on disk hold exactly the state after the log entry `covered`. Later changes are in memory, and
     a restart reads them from the log.
@@ -132,12 +133,15 @@ class GroupStore:
 
     @property
     def awaited(self) -> EntryId | None:
-        """None unless the store is incomplete. Then it needs a snapshot that reaches this entry. For any thread."""
+        """The entry that a snapshot must reach to complete this store, or None if the store is complete.
+
+        Any thread may read it.
+        """
         return self.files.catalog.root.awaited
 
     @property
     def context(self) -> bytes:
-        """The owner's bytes that were saved with `covered`."""
+        """The opaque bytes that the store's owner has saved together with `covered`, such as the group's membership."""
         return self.files.catalog.root.context
 
     @property
@@ -152,7 +156,7 @@ class GroupStore:
 
     @property
     def applied_points(self) -> int:
-        """The points that came by the log since the start."""
+        """The number of points applied from the log since the start."""
         return self._state.applied_points
 
     def apply(
@@ -185,7 +189,9 @@ class GroupStore:
     # -- the entries of moves
 
     def install_move(self, entry_id: EntryId, move: int, content: MoveContent, spread: Collection[str] = ()) -> None:
-        """Apply an install entry: add the databases of a move. Of those here, only `spread` ones get more.
+        """Apply an install entry, which adds the databases of a move.
+
+        A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
         The first manifest that covers this entry names the files. Until then, a replay of the entry finds them again.
         Raise `Corruption` if a file is missing.
@@ -194,7 +200,7 @@ class GroupStore:
         self.moves.install(move, content, self._state, spread, entry_id.index)
 
     def release_databases(self, entry_id: EntryId, databases: Iterable[str]) -> None:
-        """Delete databases that were moved away, or whose move was aborted. Ignore those that are not here.
+        """Delete databases that were moved away, or whose move was aborted. Those that are not here are ignored.
 
         Open readers continue. The files are removed after the next flush, which is requested here.
         """
@@ -205,13 +211,13 @@ class GroupStore:
                 self.jobs.request_flush()
 
     def release_buckets(self, entry_id: EntryId, database: str, buckets: Buckets) -> None:
-        """Like `release_databases`, for the devices of some buckets."""
+        """Delete the devices of some buckets of a database that were moved away, or whose move was aborted."""
         self._state.applied = entry_id
         self._state.delete_series(database, buckets, is_release=True)
         self.jobs.request_flush()
 
     def end_move(self, entry_id: EntryId, move: int) -> None:
-        """A move has ended. Its staged files that are not part of the store are no longer needed.
+        """Record that a move has ended, so that its staged files which are not part of the store can be removed.
 
         They are removed after the next flush, which is requested here. Until then, a replay may need them.
         """

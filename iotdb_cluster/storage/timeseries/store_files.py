@@ -25,7 +25,7 @@ Submit = Callable[[Callable[[], None]], None]
 
 
 class StoreFiles:
-    """Holds the catalog. The other parts of the store read its fields, and never assign them.
+    """Holds a store's catalog of files, and removes replaced files. Other parts only read its fields.
 
     A file is removed only after a durable catalog has dropped it, and its last reader or snapshot has ended.
     """
@@ -40,7 +40,10 @@ class StoreFiles:
         submit: Submit,
     ) -> None:
         self.place = place
-        """Another object after each change of the format or the splits. A running job keeps the one that it got."""
+        """The directory and the layout rules for new files.
+
+        The object is replaced when the format or the splits change. A running job keeps the one that it got.
+        """
         self.access = FileAccess(
             OpenedFiles(place.disk, place.directory, caches.idle_files, place.health),
             caches.columns.new_section(),
@@ -79,12 +82,12 @@ class StoreFiles:
 
     @property
     def manifest(self) -> Manifest:
-        """The root of the catalog. It has no files."""
+        """The root of the catalog, which has everything except the lists of files."""
         return self.catalog.root
 
     @property
     def next_version(self) -> int:
-        """All files so far have lower versions. For any thread."""
+        """The version number for the next file. All existing files have lower ones. Any thread may read it."""
         return self.catalog.root.next_version
 
     @property
@@ -105,7 +108,7 @@ class StoreFiles:
     # -- the layout of new files
 
     def use_format(self, number: int) -> bool:
-        """Write the next files in this format. True if it is another one than before.
+        """Write future files in this format. Return True if that is a change.
 
         After a start, the meta log may not be applied yet. Sparse files must not become dense meanwhile.
         """
@@ -115,7 +118,7 @@ class StoreFiles:
         return is_new
 
     def use_splits(self, splits: Mapping[str, BucketSplit]) -> bool:
-        """Divide all files like this from now on. True if that is new."""
+        """Split all files by these groups of buckets from now on. Return True if that is a change."""
         if is_new := splits != self.place.splits:
             self.place = replace(self.place, splits=splits)
             self._look_for_mixed_files()

@@ -13,7 +13,7 @@ from iotdb_cluster.types.identity import BEFORE_FIRST
 
 
 class StoreHealth:
-    """The damage that checks, readers and jobs have found since the start."""
+    """Checks the files of a store, and reports the damage that checks, readers and jobs have found since the start."""
 
     def __init__(self, files: StoreFiles) -> None:
         self._files = files
@@ -38,12 +38,15 @@ class StoreHealth:
         return self._found.damaged.get(path)
 
     def note_damage(self, path: str, why: str) -> None:
-        """A file turned out to be damaged while another node read it."""
+        """Record that a file is damaged, as another node has found while reading it."""
         if self._files.has_file(path):
             self._files.access.opened.note_damage(path, Corruption(f"{self._directory}/{path}", 0, why, WAY_OUT))
 
     def check_file(self, path: str) -> Iterator[None]:
-        """Compare a file with its checksums, one block at each step, for any thread. See `damage` afterwards."""
+        """Verify a file against its checksums, one block per step of the iterator. The result shows in `damage`.
+
+        Any thread may call this method.
+        """
         file = self._files.data_file(path)
         if file is None:
             return
@@ -60,7 +63,10 @@ class StoreHealth:
             self._files.access.opened.note_checked(path)
 
     def catalog_checks(self) -> Iterator[Callable[[], object]]:
-        """Functions for any thread that raise `Corruption` if the catalog or the schema file is damaged."""
+        """Yield functions that each check one catalog or schema file, and raise `Corruption` if it is damaged.
+
+        Any thread may call them.
+        """
         disk, directory = self._disk, self._directory
         if self._files.manifest.covered != BEFORE_FIRST:
             yield partial(verify_root, disk, directory)
@@ -70,6 +76,9 @@ class StoreHealth:
             yield partial(read_schema_file, disk, directory, self._files.manifest.schema, uncached=True)
 
     def note_catalog_damage(self, damage: Corruption) -> None:
-        """Let the next flush write the catalog and the schema file anew, unless one has replaced the file since."""
+        """Record damage of a catalog or schema file, so that the next flush writes them anew.
+
+        The damage is ignored if a flush has replaced the file since.
+        """
         if damage.path.removeprefix(f"{self._directory}/") in (MANIFEST_FILE, *self._files.catalog.other_paths):
             self.catalog.note_damage(damage)

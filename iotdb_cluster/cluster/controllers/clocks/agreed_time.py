@@ -15,10 +15,10 @@ from iotdb_cluster.types.identity import Node
 log = structlog.get_logger()
 
 CLOCK_TOLERANCE_MS = 60_000
-"""A greater difference between clocks is logged."""
+"""A warning is logged if this node's clock differs from the agreed time by more than this."""
 
 REFRESH_MS = 30_000
-"""An `AgreedClock` asks the other nodes again after so long, because it takes a connection to each of them."""
+"""The interval at which an `AgreedClock` asks the other nodes, which takes a connection to each of them."""
 
 
 class NoAgreedTime(NoLeader):
@@ -26,7 +26,7 @@ class NoAgreedTime(NoLeader):
 
 
 async def agreed_time_ns(context: Context, cluster: ClusterView) -> int:
-    """The time of day on most nodes. With two different clocks it is the earlier time.
+    """Ask all nodes for their wall-clock time, and return the median. Of two middle values, the earlier counts.
 
     Raises `NoAgreedTime` unless a majority of the nodes answers: the clock of a node that is alone may be wrong. Nodes
     that are still joining do not count.
@@ -86,7 +86,7 @@ class AgreedClock:
         self._steps = StepWatch(context.clock)
 
     def estimate_ns(self) -> int:
-        """The agreed time. It is this node's own time until the nodes have agreed once."""
+        """Return the estimated agreed time, or this node's own time until the nodes have agreed once."""
         clock, offset_ns = self._context.clock, self._offset_ns
         return clock.wall_ns() if offset_ns is None else clock.now_ms() * 1_000_000 + offset_ns
 
@@ -100,7 +100,10 @@ class AgreedClock:
         return time_ns
 
     async def refresh_if_old(self) -> None:
-        """Without a majority the estimate stays, and the next call asks again."""
+        """Ask the other nodes for the time if the estimate is old, or if this node's clock was set.
+
+        Without a majority the estimate stays, and the next call asks again.
+        """
         if self._context.clock.now_ms() < self._refresh_at_ms and not self._steps.has_stepped:
             return
         try:

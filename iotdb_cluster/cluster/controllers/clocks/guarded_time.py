@@ -10,17 +10,23 @@ from iotdb_cluster.cluster.replication.context import Context
 
 
 async def guarded_time_ns(context: Context, cluster: ClusterView) -> int:
-    """Ask the other nodes for the time. Raises `NoAgreedTime` unless a majority answers."""
+    """Ask the nodes for the agreed time, and return it without its recent forward jumps.
+
+    Raises `NoAgreedTime` unless a majority responds.
+    """
     return without_jumps_ns(context, cluster, await agreed_time_ns(context, cluster))
 
 
 def without_jumps_ns(context: Context, cluster: ClusterView, time_ns: int) -> int:
-    """The guarded time for a present reading of the agreed time, or for an estimate of it."""
+    """Return a present reading or estimate of the agreed time, minus the recent forward jumps of the clocks."""
     return time_ns - max(0, base_at(context, cluster, time_ns).ahead_ms) * 1_000_000
 
 
 def base_at(context: Context, cluster: ClusterView, time_ns: int) -> TimeBase:
-    """The base for a present reading of a clock. A new cluster has nothing to compare it with, and trusts it."""
+    """Return the time base for a present clock reading, which tells how far that reading has jumped.
+
+    A new cluster has nothing to compare the reading with, and trusts it.
+    """
     known = cluster.time_base
     clock_ms = time_ns // 1_000_000
     return TimeBase.trusting(clock_ms) if known is None else known.at(context.clock.now_ms(), clock_ms)

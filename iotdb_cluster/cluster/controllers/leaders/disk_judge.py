@@ -15,26 +15,35 @@ from iotdb_cluster.types.status.links import DiskSpeed
 MINUTE_MS = 60_000
 
 FAR_SLOWER = 5
-"""A slow disk takes at least so many times as long as those of a majority."""
+"""A disk is slow if its syncs take at least this many times as long as those of a majority."""
 SLOW_MS = 100
-"""Faster syncs never count as slow. A busy process adds dozens of milliseconds to what it measures."""
+"""Syncs faster than this never count as slow, because a busy process adds dozens of milliseconds to them."""
 USUAL_ROUNDS = 3
 USUAL_MAX_AGE_MS = 30_000
-"""The usual time of a sync is the median of the last `USUAL_ROUNDS` rounds with syncs, unless these are older."""
+"""The age after which a round no longer counts for the usual duration of a sync.
+
+The usual duration is the median of the last `USUAL_ROUNDS` rounds that had syncs.
+"""
 
 STALL_MS = 500
 STALL_COUNT = 3
 STALL_WINDOW_MS = 10 * MINUTE_MS
-"""A disk stalls again and again if `STALL_COUNT` syncs within this time take `STALL_MS`. A VM snapshot causes two."""
+"""A disk stalls repeatedly if `STALL_COUNT` syncs within this time take at least `STALL_MS`.
+
+A VM snapshot causes only two such syncs.
+"""
 STALL_PERIOD_MS = 5_000
-"""All long syncs in one such period are one stall."""
+"""The length of the periods in which all long syncs together count as one stall."""
 
 CONFIRMING_ROUNDS = 8
-"""If all disks become slow together, the other nodes have said so within this time, even those that were idle."""
+"""The number of rounds with evidence that it takes to judge a disk slow.
+
+If all disks become slow together, the other nodes have said so within this time, even those that were idle.
+"""
 STALL_ROUNDS = 2 * CONFIRMING_ROUNDS
-"""A stall counts against the disk for so many rounds."""
+"""The number of rounds for which a stall counts against the disk."""
 DOUBT_MS = 15_000
-"""One slow sync makes all nodes measure for so long. After a stall, they do so for `STALL_WINDOW_MS`."""
+"""How long all nodes test their disks after one slow sync. After a stall, they do so for `STALL_WINDOW_MS`."""
 
 
 class Evidence(NamedTuple):
@@ -42,13 +51,13 @@ class Evidence(NamedTuple):
 
     own_ms: int
     others_ms: int
-    """The slowest of that majority."""
+    """The duration that the slowest disk of the faster majority took."""
     are_stalls: bool
-    """The figures are those of stalls, not of usual syncs."""
+    """True if the durations are those of stalls, not of usual syncs."""
 
 
 class Verdict(NamedTuple):
-    """The disk counts as slow until `hold_ms` after `at_ms`, the time of the last evidence."""
+    """The finding that the disk is slow. It holds until `hold_ms` after `at_ms`, the time of the last evidence."""
 
     evidence: Evidence
     at_ms: int
@@ -56,25 +65,29 @@ class Verdict(NamedTuple):
 
 
 class DiskJudge:
-    """It gets the syncs of each round of probes, and the speeds that the other nodes have reported.
+    """Decides whether this node's disk is slow, by comparing its sync times with those of the other nodes.
 
-    A stall is a warning for the node's `pause`, and a slow disk is a failure. The verdict lasts as long as that pause.
+    It gets the figures once per round of probes. A stall is a warning for the node's `pause`, and a slow disk is a
+    failure. The verdict lasts as long as that pause.
     """
 
     def __init__(self, pause: LeadingPause) -> None:
         self._pause = pause
         self._means: deque[tuple[int, int]] = deque(maxlen=USUAL_ROUNDS)
-        """The time and the mean sync of the last rounds that had syncs."""
+        """The time and the mean sync duration of each of the last rounds that had syncs."""
         self._longest_ms: dict[int, int] = {}
         """The longest sync of each period in the window of stalls, by the number of the period."""
         self._stall_rounds_left = 0
         self._doubt_until_ms = 0
         self._bad_rounds = 0
         self.verdict: Verdict | None = None
-        """Set while the disk counts as slow. For any thread."""
+        """The verdict while the disk counts as slow, otherwise None. Any thread may read it."""
 
     def note(self, syncs: Syncs, now_ms: int, *, is_trial: bool = False) -> None:
-        """Take the syncs of a round. A trial raises no doubt, or an idle cluster would test slow disks for ever."""
+        """Record the sync times of one round.
+
+        A slow trial sync raises no doubt, or an idle cluster would test slow disks for ever.
+        """
         if syncs.mean_ms is not None:
             self._means.append((now_ms, syncs.mean_ms))
         self._note_longest(syncs.longest_ms, now_ms)
@@ -92,9 +105,10 @@ class DiskJudge:
             self._longest_ms[period] = max(longest_ms, self._longest_ms.get(period, 0))
 
     def speed(self, now_ms: int) -> DiskSpeed:
-        """The figures for the other nodes. They turn bad earlier than those by which this node judges itself.
+        """Return the figures of this disk that are sent to the other nodes.
 
-        So no node blames its own disk for trouble that all share. An idle node misses the first stall, for example.
+        They turn bad earlier than those by which this node judges itself. So no node blames its own disk for trouble
+        that all share. An idle node misses the first stall, for example.
         """
         means = self._recent_means(now_ms)
         return DiskSpeed(
@@ -104,7 +118,10 @@ class DiskJudge:
         )
 
     def judge(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> None:
-        """Compare with all other nodes, once in a round. None stands for a node that is silent."""
+        """Compare this disk with those of all other nodes, and update the verdict. Call it once per round.
+
+        None in `peers` stands for a node that does not respond.
+        """
         evidence = self._evidence(peers, now_ms)
         if self.verdict is None:
             self._bad_rounds = max(0, self._bad_rounds + (-1 if evidence is None else 1))
@@ -145,12 +162,12 @@ class DiskJudge:
         return [mean_ms for at_ms, mean_ms in self._means if at_ms > now_ms - USUAL_MAX_AGE_MS]
 
     def _reached_ms(self, count: int) -> int:
-        """The longest duration that syncs have reached in `count` periods of the window; 0 if that is a short one."""
+        """Return the longest sync duration that `count` recent periods have reached, or 0 if that is a short one."""
         longest = sorted(self._longest_ms.values(), reverse=True)
         return longest[count - 1] if len(longest) >= count else 0
 
 
 def _of_majority(others_ms: list[int], node_count: int) -> int | None:
-    """The figure that a majority of all nodes does not exceed; None if the other nodes with figures are too few."""
+    """Return the duration that a majority of all nodes does not exceed, or None if too few have reported one."""
     majority = node_count // 2 + 1
     return sorted(others_ms)[majority - 1] if len(others_ms) >= majority else None

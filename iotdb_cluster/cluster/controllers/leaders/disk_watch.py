@@ -1,4 +1,4 @@
-"""Feeds the judge of this node's disk with measurements, and reports its verdicts."""
+"""Measures this node's disk for the `DiskJudge`, and reports its verdicts."""
 
 from collections.abc import Sequence
 
@@ -17,33 +17,39 @@ from iotdb_cluster.types.status.report import DiskReport
 log = structlog.get_logger()
 
 EAGER_ROUNDS = 2 * CONFIRMING_ROUNDS
-"""When a doubt begins, an idle node tests its disk in each of so many rounds. That is enough for a verdict."""
+"""The number of rounds in a row in which an idle node tests its disk once any disk is in doubt.
+
+That is enough for a verdict.
+"""
 TRIAL_GAP_ROUNDS = CONFIRMING_ROUNDS - 1
-"""Later trials are rarer, to spare flash cards. They still show in time if all disks become slow together."""
+"""The number of rounds between later tests of the disk, which are rarer to spare flash cards.
+
+They still show in time if all disks become slow together.
+"""
 
 
 class DiskWatch:
-    """Gives the judge one measurement a round: the syncs of the log, or a trial if the log was idle.
+    """Gives the `DiskJudge` one measurement per round: the syncs of the log, or a trial sync if the log was idle.
 
-    Trials run only while some node has a doubt. `is_slow` and `report` are for any thread, the others are called in
-    a turn.
+    Trials run only while some node doubts its disk. Any thread may use `is_slow` and `report`; the other methods are
+    called in a turn.
     """
 
     def __init__(self, context: Context, pause: LeadingPause) -> None:
         self._context = context
         self._judge = DiskJudge(pause)
         self._doubt_rounds = 0
-        """For so many rounds in a row, some node has had a doubt."""
+        """The number of rounds in a row in which some node has doubted its disk."""
         self._is_trial_running = False
         self._trial_ms: int | None = None
-        """The result of a trial that the judge has not got yet."""
+        """The duration of a trial sync that has not been passed to the judge yet."""
 
     @property
     def is_slow(self) -> bool:
         return self._judge.verdict is not None
 
     def end_round(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> DiskSpeed:
-        """Judge the syncs since the last call against those of all other nodes. Returns the figures for these nodes."""
+        """Judge the syncs since the last call against those of the other nodes. Return the figures to send to them."""
         syncs, trial_ms, self._trial_ms = self._context.runtime.sync_times.take(), self._trial_ms, None
         if syncs.mean_ms is None and trial_ms is not None:
             self._judge.note(Syncs(trial_ms, max(trial_ms, syncs.longest_ms)), now_ms, is_trial=True)
@@ -65,9 +71,10 @@ class DiskWatch:
         return rounds > 0 and (rounds <= EAGER_ROUNDS or rounds % TRIAL_GAP_ROUNDS == 0)
 
     def _begin_trial(self) -> None:
-        """An idle disk would look well, and its node would get its groups back just to lose them again.
+        """Start a trial sync in the background, unless one is running or the disk is nearly full.
 
-        The trial runs in the background, because a slow sync in a turn would delay heartbeats.
+        Without trials an idle disk would look healthy, and its node would get its groups back just to lose them again.
+        In a turn, a slow sync would delay heartbeats.
         """
         context = self._context
         floor_bytes = max(MIB, DiskFloors.of_mb(context.settings.disk_reserve_mb).reserve_bytes)

@@ -21,7 +21,10 @@ from iotdb_cluster.types.status.links import Reluctance
 log = structlog.get_logger()
 
 CLOSE_BYTES = 256 * 1024
-"""A header that lacks at most this much of the log catches up at once. The group takes no writes meanwhile."""
+"""A member may take over the leadership if it lacks at most this much of the log, since it catches up at once.
+
+The group takes no writes meanwhile.
+"""
 
 _REASONS = {Reluctance.AVOIDS_LEADING: Reason.AVOIDS_LEADING, Reluctance.SLOW_DISK: Reason.SLOW_DISK}
 
@@ -45,7 +48,11 @@ def can_lead(raft: Raft, peer: NodeId, *, is_urgent: bool = False) -> bool:
 
 
 def _would_hand_back(member: DataGroupMember, peer: NodeId, reason: Reason) -> bool:
-    """A member that may be outvoted gets the group only from a leader that cannot take writes."""
+    """Return True if `peer` should not get the leadership, because it would soon have to hand it back.
+
+    That applies to a peer with a full disk. A peer whose data may be outvoted by the other replicas gets the group only
+    from a leader that cannot take writes.
+    """
     if member.room.is_full(peer):
         return True
     if reason in (Reason.CUT_OFF, Reason.FULL_DISK):
@@ -56,7 +63,7 @@ def _would_hand_back(member: DataGroupMember, peer: NodeId, reason: Reason) -> b
 
 
 def silent_members(raft: Raft, since_ms: int) -> frozenset[NodeId]:
-    """The members that have not answered this leader after `since_ms`. A new leader knows of none."""
+    """Return the members that have not responded to this leader after `since_ms`. A new leader knows of none."""
     return frozenset(peer for peer, seen in raft.progress.items() if seen.last_contact_ms <= since_ms)
 
 
@@ -80,7 +87,10 @@ class HeaderWatch:
         self._tenures: dict[GroupId, _Tenure] = {}
 
     def successor(self, group: GroupId, raft: Raft, now_ms: int) -> NodeId | None:
-        """The header if the group should be handed over now. Must be called at least once in `contact_ms`."""
+        """Return the group's header node if the leadership should be handed back to it now, otherwise None.
+
+        It must be called at least once per `contact_ms`.
+        """
         header = NodeId(group)
         if not raft.is_leader or raft.me == header:
             self._tenures.pop(group, None)
@@ -125,11 +135,14 @@ class LeadershipController:
         self._contact_ms = settings.election_timeout_max_ms
         self._headers = HeaderWatch(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._tenures: dict[GroupId, _Tenure] = {}
-        """Of the groups that this node leads."""
+        """The present tenure of each group that this node leads."""
         self._failed_terms: dict[GroupId, int] = {}
 
     def check_node(self, now_ms: int) -> None:
-        """Hand all groups over if this node is partly cut off, or reluctant. It may lack a meta leader then."""
+        """Run the probes, and hand all groups over if this node is partly cut off or reluctant to lead.
+
+        This must also work while the node knows no meta leader.
+        """
         state, members = self._cluster.state, self._members()
         self._note_failures(members, now_ms)
         has_probes = supports(state.format, Feature.PROBES)
@@ -145,7 +158,10 @@ class LeadershipController:
                 self._leave_to_willing(member, now_ms)
 
     def check_group(self, member: DataGroupMember, now_ms: int) -> None:
-        """Hand a data group over if another member should lead it. This node leads it, and its members are settled."""
+        """Hand a data group over if another member should lead it.
+
+        The caller makes sure that this node leads the group, and that no change of its members is due.
+        """
         if member.room.should_hand_over(now_ms):
             self._hand_over(member, Reason.FULL_DISK, now_ms)
         if member.store.history.disputes.is_outvoted:
@@ -163,7 +179,10 @@ class LeadershipController:
             log.info("leadership_lost", groups=lost, gets_none_back_for_s=pause.length_ms // 1000)
 
     def _publish_reluctance(self, members: Sequence[RaftMember]) -> None:
-        """Elections and planned stops pass reluctant nodes over, and reads avoid slow disks and bad links."""
+        """Tell the members and the context which nodes are reluctant to lead.
+
+        Elections and planned stops pass these nodes over, and reads avoid slow disks and bad links.
+        """
         reluctant = self._reachability.reluctant_nodes()
         self._context.slow_nodes = frozenset(node for node, why in reluctant.items() if why >= Reluctance.SLOW_DISK)
         for member in members:
@@ -178,7 +197,10 @@ class LeadershipController:
                 self._tenures[member.group] = known[member.group] if is_same else _Tenure(member.raft.term, now_ms)
 
     def _leave_to_willing(self, member: RaftMember, now_ms: int) -> None:
-        """A new leader first waits until members have reported their full disks. It waits as long after a try."""
+        """Hand a group of this reluctant node over to a member that is more willing to lead.
+
+        A new leader first waits until the members have reported their full disks. It waits as long after each attempt.
+        """
         tenure = self._tenures.get(member.group)
         if tenure is None or now_ms - tenure.steady_since_ms < REPORT_VALID_MS:
             return
@@ -188,7 +210,7 @@ class LeadershipController:
     def _hand_over(
         self, member: RaftMember, reason: Reason, now_ms: int, peers: Iterable[NodeId] | None = None
     ) -> bool:
-        """Begin a hand-over to the best of `peers`, or of all members. False if none of them should take the group."""
+        """Begin a hand-over to the best of `peers`, or of all members. Return False if none of them is suitable."""
         raft = member.raft
         heard = raft.progress.keys() - silent_members(raft, now_ms - self._contact_ms)
         candidates = [

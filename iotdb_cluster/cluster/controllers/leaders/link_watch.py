@@ -9,17 +9,20 @@ from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.status.links import Links
 
 LARGE_PROBE_ROUNDS = 10
-"""One round in so many has a large probe, too. In every round, they would multiply the traffic of an idle node."""
+"""The number of rounds between two large probes. In every round, they would multiply an idle node's traffic."""
 
 SILENT_AFTER_LOSSES = 2
-"""After the first lost large probe, a node counts as neither answering nor silent. That makes the other nodes test
-their links to it, too, before the one that has noticed it first is taken for the culprit."""
+"""The number of large probes that must be lost in a row before a node counts as silent.
+
+After the first loss, the node counts as neither answering nor silent. That makes the other nodes test their links to
+it, too, before the node that noticed the loss first is taken for the culprit.
+"""
 
 MEASURED_ROUNDS = 10
 
 
 class ProbeState(Enum):
-    """Of the last small probe."""
+    """The state of the last small probe to a node."""
 
     NONE = auto()
     UNDER_WAY = auto()
@@ -38,16 +41,16 @@ class LinkWatch:
     """
 
     def __init__(self, context: Context, peer: NodeId, heard: Callable[[Links], object]) -> None:
-        """`heard` gets the links with which the node has answered."""
+        """Store the dependencies. `heard` is called with the links that the node reports in each response."""
         self._context = context
         self._heard = heard
         self._probe = ProbeState.NONE
         self._is_large_under_way = False
         self._rounds = context.me.identifier + 2 * peer
-        """It begins at another number for each link, so that a cluster's large probes are spread in time."""
+        """The counter of rounds. It begins at a different number for each link, to spread the large probes in time."""
         self._round_trips_ms: deque[int] = deque(maxlen=MEASURED_ROUNDS)
         self.lost_large_count = 0
-        """The large probes that were lost in a row, each right after a small one had passed."""
+        """The number of large probes that were lost in a row, each right after a small one had passed."""
 
     @property
     def is_answering(self) -> bool:
@@ -55,17 +58,26 @@ class LinkWatch:
 
     @property
     def is_silent(self) -> bool:
-        """A probe that is still under way after a whole round counts as failed. A new member is not silent yet."""
+        """True if the last small probe failed, or if several large probes in a row were lost.
+
+        A probe that is still under way after a whole round counts as failed. A new member is not silent yet.
+        """
         return self._probe in (ProbeState.UNDER_WAY, ProbeState.FAILED) or self.lost_large_count >= SILENT_AFTER_LOSSES
 
     @property
     def round_trip_ms(self) -> int:
-        """The least of the last rounds, because a busy node adds to the others. 0 if too few probes were answered."""
+        """The shortest round-trip time of the recent probes, or 0 if too few were answered.
+
+        The shortest one is used because a busy node adds to the others.
+        """
         measured = tuple(self._round_trips_ms)
         return min(measured) if len(measured) == MEASURED_ROUNDS else 0
 
     def begin_round(self, node: Node, own: Links, timeout_ms: int, *, may_be_large: bool, is_suspect: bool) -> None:
-        """A link `is_suspect` if the peer does not reach this node, or a third node does not reach the peer."""
+        """Send a small probe to the node, and a large one after it if that is due.
+
+        A link `is_suspect` if the peer does not reach this node, or if a third node does not reach the peer.
+        """
         if self._probe is ProbeState.UNDER_WAY:
             return
         self._probe = ProbeState.UNDER_WAY

@@ -10,10 +10,10 @@ from iotdb_cluster.types.status.links import Links
 
 
 def broken_links(node: NodeId, known: Mapping[NodeId, Links]) -> list[NodeId]:
-    """The nodes that cannot call this one, and those that only others can call.
+    """Return the peers whose link with `node` is broken: they cannot call it, or only others can call them.
 
-    A node that nobody reaches is simply down, and counts for nothing. Neither does a node that reaches nobody: no
-    choice of a leader could help it. But it does count for a node that has no other peer.
+    A node that nobody reaches is simply down, and is ignored. So is a node that reaches nobody, because no choice of a
+    leader could help it. But the latter does count if `node` has no other peer.
     """
     own = known[node]
     has_other_peer = any(peer not in known or known[peer].answering for peer in own.answering)

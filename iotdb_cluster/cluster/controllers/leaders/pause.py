@@ -6,7 +6,7 @@ FIRST_PAUSE_MS = 30_000
 GROWTH = 4
 LONGEST_PAUSE_MS = 64 * FIRST_PAUSE_MS
 FORGIVEN_MS = 6 * 3_600_000
-"""After so long without a failure, the pause is short again. So it does not grow with a nightly backup."""
+"""After this time without a failure, the pause is short again. So it does not grow with a nightly backup."""
 
 
 class _Cause(Enum):
@@ -15,7 +15,9 @@ class _Cause(Enum):
 
 
 class LeadingPause:
-    """Keeps groups away from a node whose trouble may return. The node tells the others in its probes.
+    """The period after a failure in which a node gets no leadership back, because its trouble may return.
+
+    The node tells the others about it in its probes.
 
     A node with a bad disk or link looks well as long as it only follows. So each failure makes the pause longer,
     whatever its reason. Trouble during a pause begins that pause again, and belongs to the same failure.
@@ -35,7 +37,7 @@ class LeadingPause:
         return self._ends_at_ms is not None and now_ms < self._ends_at_ms
 
     def note_warning(self, now_ms: int) -> None:
-        """Something has happened that a failure may follow, such as one stall of the disk. The pause does not grow."""
+        """Start or restart the pause without making it longer, after a sign of trouble such as one disk stall."""
         if not self.is_running(now_ms):
             self._cause = _Cause.WARNING
             if not self._has_failed_lately(now_ms):
@@ -43,7 +45,10 @@ class LeadingPause:
         self._ends_at_ms = now_ms + self.length_ms
 
     def note_failure(self, now_ms: int) -> None:
-        """This node has lost a group, or must give its groups away. Call it for as long as that lasts."""
+        """Start or restart the pause, because this node has lost a group or must give its groups away.
+
+        A repeated failure makes the pause longer. Call this method for as long as the failure lasts.
+        """
         if not self._has_failed_lately(now_ms):
             self.length_ms = FIRST_PAUSE_MS
         elif not self.is_running(now_ms) or self._cause is _Cause.WARNING:

@@ -31,9 +31,12 @@ log = structlog.get_logger()
 ROUND_MS = 1_000
 """The interval and timeout of probes, unless the election timeout is longer."""
 RECENT_ROUNDS = 2
-"""The links that another node has reported count for so many rounds."""
+"""The number of rounds for which the links that another node has reported stay valid."""
 CONFIRMING_ROUNDS = 3
-"""Probes disagree for a round or two when a node starts or stops."""
+"""The number of bad rounds in a row after which this node counts as cut off.
+
+Probes disagree for a round or two when a node starts or stops.
+"""
 
 
 class HeardLinks(NamedTuple):
@@ -44,10 +47,10 @@ class HeardLinks(NamedTuple):
 
 
 class MoveActivity(NamedTuple):
-    """Tells what this node does for moves."""
+    """Functions that tell what this node is doing for moves of slots, for its probes."""
 
     copied_bytes: Callable[[], int]
-    """It grows while files arrive here."""
+    """Returns a byte count that grows while the files of moves arrive at this node."""
     is_fetching_rest: Callable[[], bool]
     is_splitting: Callable[[int], bool]
 
@@ -66,7 +69,7 @@ class Reachability:
         moves: MoveActivity,
         refuses_data: Callable[[], bool],
     ) -> None:
-        """`refuses_data` is true while a replica takes no data."""
+        """Store the dependencies. `refuses_data` returns True while a replica of this node takes no data."""
         self.series_fit = series_fit
         self._refuses_data = refuses_data
         self._moves = moves
@@ -80,12 +83,15 @@ class Reachability:
         self._own = Links(should_lead=not context.settings.avoid_leading)
         self._heard: dict[NodeId, HeardLinks] = {}
         self._watches: dict[NodeId, LinkWatch] = {}
-        """It is replaced in each round, so any thread may read it."""
+        """The watch of the link to each peer. The dictionary is replaced in each round, so any thread may read it."""
         self._bad_rounds = 0
         self._is_outnumbered = False
-        """This node is cut off, and reaches no majority. It could win an election with small calls, but not lead."""
+        """True if this node is cut off and reaches no majority.
+
+        It could win an election with small calls, but not lead.
+        """
         self.cut_off_from: tuple[NodeId, ...] = ()
-        """While this node is cut off: the nodes at the other ends of the broken links. For any thread."""
+        """The nodes at the other ends of the broken links, while this node is cut off. Any thread may read it."""
 
     @property
     def is_cut_off(self) -> bool:
@@ -103,17 +109,23 @@ class Reachability:
         return Reluctance.AVOIDS_LEADING if self._context.settings.avoid_leading else Reluctance.NONE
 
     def reluctance_of(self, peer: NodeId) -> Reluctance:
-        """What another node has said last, however long ago. A node with a slow disk may answer late."""
+        """Return the reluctance to lead that a peer has last reported, however long ago.
+
+        A node with a slow disk may respond late.
+        """
         return self._heard[peer].links.reluctance if peer in self._heard else Reluctance.NONE
 
     def reluctant_nodes(self) -> Mapping[NodeId, Reluctance]:
-        """All nodes that have a reason not to lead, maybe including this one."""
+        """Return all nodes that have a reason not to lead, possibly including this one."""
         known = {peer: self.reluctance_of(peer) for peer in list(self._heard)}
         known[self._context.me.identifier] = self.own_reluctance
         return {node: reluctance for node, reluctance in known.items() if reluctance}
 
     def is_connected(self, peer: NodeId, now_ms: int) -> bool:
-        """True if all links of a node work now, as far as this one has heard. It may have been cut off a moment ago."""
+        """Return True if all links of `peer` work now, as far as this node has heard.
+
+        The peer may have been cut off a moment ago.
+        """
         known = {**self._recent_links(list(self._heard), now_ms), self._context.me.identifier: self._own}
         return partial_cuts.is_connected(peer, known)
 
@@ -122,16 +134,19 @@ class Reachability:
         return self._links_of(node, now_ms).is_copying
 
     def is_splitting(self, node: NodeId, now_ms: int) -> bool:
-        """True if a node divides files for a move. One with a slow disk or a bad link must not hold the others up."""
+        """Return True if a node is splitting files for a move.
+
+        A node with a slow disk or a bad link does not count, because it must not delay the others.
+        """
         links = self._links_of(node, now_ms)
         return links.is_splitting and not links.is_stalled and links.reluctance is not Reluctance.SLOW_DISK
 
     def is_fetching_rest(self, node: NodeId, now_ms: int) -> bool:
-        """True if a node gets the last files of a fenced move in the ordinary way."""
+        """Return True if a node is making its first attempt to fetch the last files of a fenced move."""
         return self._links_of(node, now_ms).is_fetching_rest
 
     def _links_of(self, node: NodeId, now_ms: int) -> Links:
-        """What a node has said lately, which may be this one. A silent node does nothing."""
+        """Return what a node, possibly this one, has recently reported in probes, or defaults if it is silent."""
         if node == self._context.me.identifier:
             return self._own
         return self._recent_links([node], now_ms).get(node, Links())
@@ -145,17 +160,17 @@ class Reachability:
         }
 
     def has_heard(self, peer: NodeId, after_ms: int) -> bool:
-        """True if a node has sent or answered a probe after that time. For any thread."""
+        """Return True if a peer has sent or answered a probe after `after_ms`. Any thread may call this method."""
         heard = self._heard.get(peer)
         return heard is not None and heard.at_ms > after_ms
 
     def spare_bytes(self, nodes: Iterable[NodeId], now_ms: int) -> dict[NodeId, int]:
-        """The disk that each node has said lately it can spare. A node that is silent is left out."""
+        """Return the spare disk space that each node has recently reported. Silent nodes are left out."""
         known = {**self._recent_links(nodes, now_ms), self._context.me.identifier: self._own}
         return {node: links.spare_mb * MIB for node, links in known.items() if links.spare_mb is not None}
 
     def exchange(self, peer: NodeId, links: Links) -> Links:
-        """Note the links of another node, and return those of this one."""
+        """Record what a peer has reported in a probe, and return this node's own report."""
         self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
         if links.spare_series_bytes is not None:
             self._series_room.note_peer(peer, links.spare_series_bytes)
@@ -167,7 +182,7 @@ class Reachability:
         return self._own
 
     def probe(self, nodes: Iterable[Node], cluster_format: int, now_ms: int) -> bool:
-        """Judge the last round and begin the next one, if it is due. Returns whether it was."""
+        """Evaluate the last round of probes and begin the next one, if that is due. Return True if it was."""
         if now_ms < self._next_round_ms:
             return False
         self._next_round_ms = now_ms + self._round_ms
@@ -196,7 +211,7 @@ class Reachability:
         return LinkWatch(self._context, peer, partial(self.exchange, peer))
 
     def _with_features(self, links: Links, speed: DiskSpeed, cluster_format: int) -> Links:
-        """Add all that the format of the cluster allows."""
+        """Return `links` with all additional figures about this node that the cluster's format allows."""
         if supports(cluster_format, Feature.AUTO_GROUPS):
             links = replace(links, spare_mb=self._spare_mb())
         if supports(cluster_format, Feature.RELUCTANT_NODES):

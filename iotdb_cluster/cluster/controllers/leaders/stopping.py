@@ -12,13 +12,16 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.types.identity import GroupId
 
 HAND_OVER_MS = 1_000
-"""A node that stops waits no longer than this for other leaders."""
+"""The longest time that a stopping node waits for other nodes to take over its groups."""
 
 HAND_OVER_POLL_MS = 5
 
 
 class StopController:
-    """`members` returns the members of this node, in a turn."""
+    """Hands over the leadership of all groups before this node stops.
+
+    `members` returns this node's group members, and is called in a turn.
+    """
 
     def __init__(self, context: Context, members: Callable[[], Sequence[RaftMember]]) -> None:
         self._context = context
@@ -28,7 +31,7 @@ class StopController:
         self.has_begun = False
 
     async def hand_over(self) -> None:
-        """Return once no group depends on this node any more, or after `HAND_OVER_MS`."""
+        """Hand over all groups, and wait until none depends on this node, but at most for `HAND_OVER_MS`."""
         clock, runtime = self._context.clock, self._context.runtime
         deadline = Deadline.after(clock, HAND_OVER_MS)
         while not deadline.has_passed(clock.now_ms()):
@@ -40,7 +43,7 @@ class StopController:
             await pause(Deadline.after(clock, HAND_OVER_POLL_MS))
 
     def _advance(self) -> bool:
-        """Tell all members of the stop. True if all are ready for it."""
+        """Tell all members that the node will stop. Return True if all are ready for that."""
         self.has_begun = True
         members = self._members()
         for member in members:
@@ -50,7 +53,7 @@ class StopController:
         return all(map(self._is_ready, members))
 
     def _is_ready(self, member: RaftMember) -> bool:
-        """False while the member needs the ports of this node, which close next."""
+        """Return True if the member no longer needs this node's ports, which are closed next."""
         if member.has_waiting_proposals or member.raft.seeks_successor:
             return False
         # The successor may need this member's vote. And until it leads, other nodes ask this one for a leader.

@@ -12,7 +12,7 @@ from iotdb_cluster.types.status.links import Reluctance
 
 
 class Reason(Enum):
-    """Why a leader hands over. The values are for the log."""
+    """The reason why a leader hands its group over. The values are written to the log."""
 
     CUT_OFF = "it is partly cut off"
     FULL_DISK = "the disk is nearly full"
@@ -23,16 +23,19 @@ class Reason(Enum):
 
 
 class Fitness(IntEnum):
-    """What the probes say about a node. The best comes first."""
+    """How fit a node is to lead, according to the probes. A lower value is better."""
 
     STEADY = 0
     PAUSED = 1
-    """It has failed lately, but all its links work now."""
+    """The node has failed as a leader recently, but all its links work now."""
     CUT_OFF = 2
 
 
 class Candidate(NamedTuple):
-    """A member that has the log and room on its disk. The lesser one is the better leader."""
+    """A member that could take over the leadership. Candidates that sort first are better leaders.
+
+    It has caught up with the log, and has free disk space.
+    """
 
     fitness: Fitness
     reluctance: Reluctance
@@ -40,13 +43,16 @@ class Candidate(NamedTuple):
 
 
 def choose_successor(reason: Reason, candidates: Iterable[Candidate]) -> NodeId | None:
-    """None if the group is better off with its present leader."""
+    """Return the best candidate to take over a group, or None if the present leader should keep it."""
     best = min((each for each in candidates if _improves(reason, each)), default=None)
     return None if best is None else best.node
 
 
 def _improves(reason: Reason, candidate: Candidate) -> bool:
-    """Writes suffer under a leader in trouble, so a paused member is better than none. Other reasons can wait."""
+    """Return True if the candidate would be a better leader than the present one, given the `reason` to hand over.
+
+    Writes suffer under a leader in trouble, so a paused member is better than none. Other reasons can wait.
+    """
     match reason:
         case Reason.CUT_OFF | Reason.FULL_DISK | Reason.OUTVOTED:
             return candidate.fitness < Fitness.CUT_OFF

@@ -1,4 +1,4 @@
-"""Finds data groups that have gone back to another time than the meta group.
+"""Detects data groups that were rolled back to a different point in time than the meta group.
 
 If all nodes are put back to old copies, each group goes on from its own most complete log. These logs can end at
 different times (docs/internals/consensus.md, "All nodes go back").
@@ -28,15 +28,18 @@ log = structlog.get_logger()
 
 
 class Content(NamedTuple):
-    """What a replica holds at one moment."""
+    """The slots and databases that a replica holds at one moment."""
 
     slots: GroupSlots
     databases: tuple[Dropped, ...]
-    """Those of the old generation are left out: `drop_leftovers` looks after them."""
+    """The replica's databases with their generations. `drop_leftovers` handles those of the old generation."""
 
 
 class GroupComparison:
-    """One thread calls `compare` from time to time. It calls other nodes only if a replica is new, or looks wrong."""
+    """Checks that the slots and databases of this node's replicas agree with the meta log.
+
+    One thread calls `compare` from time to time. It calls other nodes only if a replica is new or looks wrong.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, group_client: GroupClient) -> None:
         self._context = context
@@ -44,7 +47,7 @@ class GroupComparison:
         self._groups = groups
         self._group_client = group_client
         self._compared: dict[DataGroupMember, tuple[GroupSlots, MetaState]] = {}
-        """What each replica and the meta log were at their last comparison."""
+        """For each replica, its slots and the meta state at their last comparison."""
 
     @property
     def is_due(self) -> bool:
@@ -64,7 +67,10 @@ class GroupComparison:
                 log.debug("group_not_compared_yet", group=member.group, reason=str(error))
 
     def _is_in_doubt(self, member: DataGroupMember) -> bool:
-        """Judge by what this node has applied. That may merely be behind."""
+        """Return True if a replica is new, or seems to disagree with the meta log, and so needs a full comparison.
+
+        This judges by what the node has applied, which may merely lag.
+        """
         state, content = self._cluster.state, _content_of(member)
         if member not in self._compared or _unknown_in(content, state):
             return True
@@ -77,9 +83,11 @@ class GroupComparison:
         return False
 
     async def _compare(self, member: DataGroupMember) -> None:
-        """The content has all that `before` implies, and `after` has all that the content implies.
+        """Compare an up-to-date view of a replica with the meta log, and record or report any difference.
 
-        So a difference is real if the meta log has not changed in between.
+        The meta state is read before and after the replica's content. The content has everything that `before` implies,
+        and `after` has everything that the content implies. So a difference is real if the meta log has not changed in
+        between.
         """
         deadline = Deadline.after(self._context.clock, self._context.settings.election_timeout_max_ms)
         before = self._cluster.ready_state()

@@ -1,6 +1,6 @@
-"""The next membership of a group, as pure functions (docs/internals/life-cycle.md).
+"""Pure functions that compute the next membership of a group (docs/internals/life-cycle.md).
 
-The leader of a group asks them when its membership is committed and not joint. It proposes the result, which the Raft
+The leader of a group calls them when its membership is committed and not joint. It proposes the result, which the Raft
 core refuses if another change came first.
 """
 
@@ -23,7 +23,7 @@ def next_meta_membership(
     stalled: Nodes = frozenset(),
     successors: Nodes = frozenset(),
 ) -> Membership | None:
-    """The next membership of the meta group, if any. It changes the role of one node.
+    """Return the next membership of the meta group, or None if no change is due. It changes one node's role.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
     `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
@@ -61,10 +61,11 @@ def next_meta_membership(
 
 
 def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) -> bool:
-    """True if the removal of a dead node waits for `node`: it is the successor, or too few would stay without it.
+    """Return True if the joining `node` may become a voter at once, because the removal of a dead node needs it.
 
-    Then `node` must not wait for other changes, which may wait for the dead node. But it bootstraps a group with the
-    next nodes on the ring, and that group could never change its members without a live majority of them.
+    That is so if `node` is the successor, or if too few nodes would stay without it. Then `node` must not wait for
+    other changes, which may wait for the dead node. But it bootstraps a group with the next nodes on the ring, and that
+    group could never change its members without a live majority of them.
     """
     is_awaited = node.identifier in relieving or len(roster.staying) <= roster.table.replica_num
     if not is_awaited or silent.isdisjoint(roster.staying):
@@ -77,7 +78,7 @@ def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) 
 def next_group_membership(
     current: Membership, wanted: Nodes | None, caught_up: Nodes, admits: Callable[[NodeId], bool] = lambda node: True
 ) -> Membership | None:
-    """The next membership of a data group on the way to `wanted`, if any.
+    """Return the next membership of a data group on the way to `wanted`, or None if no change is due now.
 
     `wanted` are the members according to the ring, or None for a group that is about to end. `caught_up` includes the
     leader. Without a majority of the new voters, nothing could be committed after the change.

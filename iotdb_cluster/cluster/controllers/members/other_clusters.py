@@ -1,4 +1,4 @@
-"""Finds nodes of another cluster that take this address for their member (docs/internals/consensus.md, "Bootstrap").
+"""Finds nodes of another cluster that have a member at this address (docs/internals/consensus.md, "Bootstrap").
 
 A machine that lost its directory knows nothing of its cluster, but the other members still call it. Their `hello` is
 only a hint, because a caller proves the secret later, and hangs up before that if the wrong node answers. So this node
@@ -25,14 +25,20 @@ from iotdb_cluster.types.status.report import ForeignCaller
 log = structlog.get_logger()
 
 CALL_BACK_MS = 2_000
-"""The minimum time between two rounds of calls back."""
+"""The minimum time between two rounds of calling back."""
 
 HINTS_MAX_COUNT = 8
-"""Anybody may send `hello`. Members that find no room call again."""
+"""The maximum number of addresses that wait to be called back.
+
+It is limited because anybody may send `hello`. A member that is turned away calls again.
+"""
 
 
 class OtherClusters:
-    """`note_hello` and `callers` are for any thread. The thread that joins and watches the cluster drives the rest."""
+    """Calls back unknown callers, to find out whether they belong to another cluster or to this node's own.
+
+    Any thread may use `note_hello` and `callers`. The thread that joins and watches the cluster drives the rest.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, introductions: Introductions) -> None:
         self._context = context
@@ -49,7 +55,7 @@ class OtherClusters:
 
     @property
     def callers(self) -> tuple[ForeignCaller, ...]:
-        """The proven callers of the last round. They are no longer foreign once this node has joined their cluster."""
+        """The verified callers of the last round that belong to another cluster than this node's present one."""
         own = self._introductions.cluster_id
         return tuple(each for each in self._callers if own is None or each.cluster_id != own.hex())
 
@@ -61,7 +67,7 @@ class OtherClusters:
         return max(0, self._next_round_ms - self._context.clock.now_ms())
 
     def note_hello(self, peer: Introduction) -> bool:
-        """Remember to call back a node of another cluster, or an unknown member. True if it is a new hint."""
+        """Remember to call back a node of another cluster, or an unknown member. Return True if it was added."""
         address = peer.node.meta_address
         if not self._is_stranger(peer) or not is_callable_address(*address):
             return False
@@ -85,7 +91,10 @@ class OtherClusters:
         return state.node(identifier) is None and identifier not in state.tombstones
 
     async def call_back(self, *, at_once: bool = False) -> None:
-        """Renew `callers` and `unknown_members`, if a round is due. With `at_once`, a hint does not wait for that."""
+        """Call back the noted addresses if a round is due, and renew `callers` and `unknown_members`.
+
+        With `at_once`, a newly noted address does not wait for the next round.
+        """
         if self.due_in_ms != 0 and not (at_once and self._hints):
             return
         with self._guard:
@@ -112,7 +121,10 @@ class OtherClusters:
         return peer if peer.node.meta_address == address else None
 
     def as_caller(self, peer: Introduction) -> ForeignCaller | None:
-        """Judge a proven response to `hello`. None unless it is from another cluster, which may have this address."""
+        """Return the peer as a `ForeignCaller` if its cluster is another one that may have a member at this address.
+
+        `peer` must be a verified response to `hello`. In all other cases the result is None.
+        """
         if peer.cluster_id is None or peer.cluster_id == self._introductions.cluster_id:
             return None
         lost = self._lost_among(peer.members)
@@ -130,7 +142,7 @@ class OtherClusters:
         return next((each for each in members if each.meta_address == me.meta_address and each != me), None)
 
     async def check(self) -> None:
-        """Call back, as a node that has a cluster. Raises `StartRefused` if it must give way to the other one.
+        """Call back unknown callers, and raise `StartRefused` if this node's cluster must give way to another one.
 
         Only a lone node gives way, and only to a live majority. Otherwise, one survivor of a lost cluster could stop
         the cluster that has taken over its addresses and its data.

@@ -31,7 +31,10 @@ MEMBERSHIP_CHECK_MS = 5_000
 
 
 class OwnMembership:
-    """One thread drives `run`. Any thread may call the other methods."""
+    """Announces this node's start in the meta log, and watches whether the node is still a member.
+
+    One thread drives `run`. Any thread may call the other methods.
+    """
 
     def __init__(
         self,
@@ -44,7 +47,10 @@ class OwnMembership:
         hints: Callable[[], Iterable[Node]],
         removed: Callable[[str], None],
     ) -> None:
-        """`hints` returns the nodes that the meta state may lack. `removed` gets the reason why the node must exit."""
+        """Store the dependencies.
+
+        `hints` returns nodes that the meta state may lack. `removed` is called with the reason why the node must exit.
+        """
         self._context = context
         self._settings = context.settings
         self._cluster = cluster
@@ -58,7 +64,7 @@ class OwnMembership:
         self._woken = ChangeSignal()
 
     async def run(self, end: Pending[None], predecessors: Predecessors) -> None:
-        """Return when the node is removed, or after `end` and `wake`.
+        """Watch this node's membership until the node is removed, or until `end` is done and `wake` is called.
 
         Raises `StartRefused` if the node has no place in the cluster.
         """
@@ -87,7 +93,7 @@ class OwnMembership:
     # -- removal -----------------------------------------------------------------------------------------------------
 
     def check_soon(self) -> None:
-        """Another node says that this one was removed: ask the others whether that is true."""
+        """Make `run` ask the other nodes whether this one was removed, because one of them has claimed so."""
         self._may_be_removed = True
         self.wake()
 
@@ -96,10 +102,10 @@ class OwnMembership:
         self._context.runtime.call_soon(lambda: self._record_removal(meta_index))
 
     async def _was_removed(self) -> bool:
-        """Ask the other nodes whether this one was removed; if so, end it.
+        """Ask the other nodes whether this one was removed. If so, stop it and return True.
 
-        Raises `StartRefused` if one of them shows that this directory is an old copy, or that this release is too old.
-        Then no node accepts this one.
+        Raises `StartRefused` if a response shows that this directory is an old copy, or that this release is too old.
+        No node accepts this one then.
         """
         candidates = (*self._other_clusters.unknown_members, *self._hints(), *self._cluster.state.nodes)
         nodes = {node.identifier: node for node in candidates}
@@ -145,7 +151,7 @@ class OwnMembership:
     # -- starts ------------------------------------------------------------------------------------------------------
 
     async def _announce_start(self) -> bool:
-        """Enter this start into the meta log. True once it is there.
+        """Record this start of the node in the meta log. Return True once it is recorded.
 
         Other nodes use it to recognise an old copy of this directory.
         """

@@ -8,7 +8,10 @@ from iotdb_cluster.types.formats import Feature, supports
 
 
 class OwnZone:
-    """Reports the setting `zone` while the log has another one: after a bootstrap, an upgrade or a change."""
+    """Reports this node's setting `zone` to the meta log whenever the log has a different value.
+
+    That happens after a bootstrap, an upgrade or a change of the setting.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView) -> None:
         self._context = context

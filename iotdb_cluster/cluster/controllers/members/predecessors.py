@@ -25,7 +25,7 @@ from iotdb_cluster.types.identity import META_GROUP, Node, NodeId, address_text
 log = structlog.get_logger()
 
 WAIT_MS = 250
-"""The pause while this node cannot ask yet."""
+"""The pause before the next attempt while this node cannot ask for a removal yet."""
 
 RETRY_MS = 2_000
 """The pause after a refusal. Each attempt is a line in the audit log."""
@@ -35,7 +35,7 @@ class RemovalRequests(Protocol):
     """Sends requests to the meta leader. Both methods raise `RequestError` with the reason for a refusal."""
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
-        """Do what `removeNode` does, and return its code."""
+        """Ask for the removal of a node as `removeNode` does, and return the response code."""
 
     async def take_over(self) -> None:
         """Ask once that this node takes the place of its predecessors."""
@@ -59,7 +59,10 @@ class Predecessors:
     ) -> None:
         self._group_client = group_client
         self._recorded: set[Node] = set()
-        """A person may confirm a replacement before its removal is possible. It must not be recorded again then."""
+        """The predecessors whose replacement this node has already recorded in the meta log.
+
+        A person may confirm a replacement before the removal is possible. It must not be recorded again then.
+        """
         self._context = context
         self._cluster = cluster
         self._node = node
@@ -67,7 +70,7 @@ class Predecessors:
         self._requests = requests
 
     async def remove(self) -> int | None:
-        """Ask for the removals that are due. Returns the pause until the next call; None if nothing is left."""
+        """Ask for the removals that are due. Return the pause in ms until the next call, or None if none is left."""
         if self._cluster.state.is_awaiting_takeover(self._context.me.identifier):
             return await self._take_over()
         if not self._staying():
@@ -110,7 +113,7 @@ class Predecessors:
         return self._is_current and roster is not None and self._context.me.identifier in roster.staying
 
     def _staying(self) -> list[Node]:
-        """The predecessors whose removal has not begun."""
+        """Return the members that this node replaces and whose removal has not begun."""
         return [
             node
             for node in self._cluster.state.nodes

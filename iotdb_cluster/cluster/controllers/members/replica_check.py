@@ -17,7 +17,10 @@ from iotdb_cluster.types.identity import GroupId, NodeId
 
 @dataclass(slots=True)
 class _Round:
-    """One question to each of `asked` nodes. Any thread may add an answer; None stands for a failed call."""
+    """One round of asking `asked` nodes for their committed history.
+
+    Any thread may add a response. None stands for a failed call.
+    """
 
     asked: int
     begun_at_ms: int
@@ -25,14 +28,20 @@ class _Round:
 
 
 def _agrees(answer: CommittedHistory, own: CommittedHistory, opposing: list[CommittedHistory]) -> bool:
-    """True if a witness has this member's history. One that has too little to tell the sides apart does not count."""
+    """Return True if another node's committed history supports this member's own.
+
+    A history that is too short to tell this member's side from the `opposing` ones does not count.
+    """
     if own.contradicts(answer):
         return False
     return answer.commit_index >= own.commit_index or any(map(answer.contradicts, opposing))
 
 
 def _group_size(member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> int:
-    """The number of voters. The witnesses of an ended group are all nodes, so its last membership counts instead."""
+    """Return the number of voters from which the majority of a group is computed.
+
+    The witnesses of an ended group are all nodes, so its last membership counts instead.
+    """
     membership = member.raft.membership
     return len(membership.voters if has_ended and membership is not None else witnesses)
 
@@ -42,15 +51,20 @@ class ReplicaCheck:
         self._context = context
         self._rounds: dict[GroupId, _Round] = {}
         self.disputed: frozenset[GroupId] = frozenset()
-        """The groups in which neither history has a majority. Any thread may read it."""
+        """The groups whose members have contradicting histories, with a majority for neither.
+
+        Any thread may read it.
+        """
 
     def forget(self, group: GroupId) -> None:
-        """The replica of this group is dropped, or is needed again."""
+        """Discard the running check of a group, because its replica is dropped or is needed again."""
         self._rounds.pop(group, None)
         self.disputed -= {group}
 
     def allows(self, member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> bool:
-        """True once one of `witnesses` has committed everything that this member has. Call it in a turn until then.
+        """Return True if the replica may be dropped, because one of `witnesses` has committed all that it has.
+
+        Call this method in every turn until it returns True.
 
         If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
 

@@ -30,7 +30,9 @@ def belongs(roster: Roster, record: GroupRecord, node: NodeId) -> bool:
 
 
 def is_missing(roster: Roster, record: GroupRecord, node: NodeId, *, had_one: bool) -> bool:
-    """True if a node without a replica of the group has to make one. `had_one`: it was a member before.
+    """Return True if a node that has no replica of the group must create one.
+
+    `had_one` says that the node was a member before.
 
     An initial member must make its replica even if the ring has replaced it already. Until its successor is reported,
     the group may have no majority without it.
@@ -40,10 +42,11 @@ def is_missing(roster: Roster, record: GroupRecord, node: NodeId, *, had_one: bo
 
 
 def may_drop(roster: Roster, header: NodeId, raft: Raft) -> bool:
-    """True if no majority can depend on the replica of this node any more.
+    """Return True if this node may drop its replica of a group, because no majority can depend on it any more.
 
-    The group has ended. Or neither the ring, nor the reported members, nor a later membership in its own log include
-    this node. A voter always has the membership that made it one in its log.
+    That is so if the group has ended. It is also so if this node is neither on the group's part of the ring, nor among
+    the reported members, nor in a later membership in its own log. A voter's log always has the membership that made it
+    a voter.
     """
     record = roster.group(header)
     if record is None:
@@ -64,7 +67,7 @@ class ReplicaController:
         maker: GroupMaker,
         is_damaged: Callable[[GroupId], bool],
     ) -> None:
-        """`is_damaged` is true while the files of a group are repaired."""
+        """Store the dependencies. `is_damaged` returns True while the files of a group are being repaired."""
         self._context = context
         self._cluster = cluster
         self._groups = groups
@@ -73,7 +76,7 @@ class ReplicaController:
         self._replica_check = ReplicaCheck(context)
         self._reconciled: Roster | None = None
         self._reconciled_count = 0
-        """The number of replicas then. A repaired one comes back later."""
+        """The number of replicas at the last reconciliation. It changes when a repaired replica comes back."""
         self._ending: set[GroupId] = set()
         """Groups whose files are being deleted. They can't be made again yet."""
         self._is_starting = False
@@ -81,11 +84,17 @@ class ReplicaController:
 
     @property
     def disputed_groups(self) -> tuple[NodeId, ...]:
-        """The replicas that cannot be dropped, because no majority decides between two histories. For any thread."""
+        """The groups whose replica cannot be dropped, because no majority decides between two histories.
+
+        Any thread may read this property.
+        """
         return tuple(sorted(map(NodeId, self._replica_check.disputed)))
 
     def begin_cold_start(self) -> None:
-        """The node has opened a directory of its cluster, which may be an old copy like those of all other nodes."""
+        """Make the first election of each group wait for all nodes, after a start from an existing directory.
+
+        The directories of this node and of all others may be old copies.
+        """
         self._is_starting = True
         for member in (self._cluster.member, *self._groups):
             if member is not None:
@@ -97,7 +106,7 @@ class ReplicaController:
         raft.begin_cold_start(() if nodes is None else nodes.members, 1_000 * self._context.settings.start_wait_s)
 
     def reconcile(self) -> None:
-        """Make and drop replicas, once this node has applied what was committed before its start."""
+        """Create and drop replicas to match the meta log, once this node has caught up with it after its start."""
         meta = self._cluster.member
         roster = None if meta is None else meta.state.roster
         if meta is None or roster is None or not meta.is_up_to_date:
@@ -155,7 +164,7 @@ class ReplicaController:
         log.info("replica_made", group=group, as_founder=is_initial_member)
 
     def _is_settled(self, roster: Roster, member: DataGroupMember) -> bool:
-        """Drop the replica if no majority needs it. False if that is not certain yet, or if it has to wait."""
+        """Drop the replica if no majority needs it. Return False if it must be looked at again later."""
         record = roster.group(NodeId(member.group))
         if record is not None and belongs(roster, record, self._context.me.identifier):
             self._replica_check.forget(member.group)

@@ -1,4 +1,4 @@
-"""Lets a change wait that would overfill a node's memory (docs/internals/life-cycle.md, "Memory for a change").
+"""Delays a change that would overfill a node's memory (docs/internals/life-cycle.md, "Memory for a change").
 
 Several groups and moves bring series to a node at once, and each one alone may fit. So all leaders add up the same
 figures, which the nodes tell in their probes. A leader only puts off its next step: no member refuses an entry.
@@ -18,17 +18,24 @@ from iotdb_cluster.types.identity import GroupId, NodeId
 from iotdb_cluster.types.status.links import SeriesLoad
 
 TOLERATED_SHARE = 1.1
-"""Groups end up a little above their limit. A node of the same size must still be able to replace a member."""
+"""The factor by which a change may exceed a node's memory limit for series.
+
+Groups end up a little above their limit, and a node of the same size must still be able to replace a member.
+"""
 
 FEW_BYTES = 64 * 1024
-"""A step that brings no more series than this never waits."""
+"""A step that brings at most this many bytes of series to a node never waits."""
 
 UNKNOWN_WAIT_MS = 5_000
-"""A step waits so long for the figures of a node or a group. Those of a dead one never come."""
+"""How long a step waits for the memory figures of a node or group. Those of a dead node never come."""
 
 
 class SeriesFit:
-    """Knows the limit of each node, and the series of each group and move. Only `note` may be called outside a turn."""
+    """Decides whether a node has enough memory for the series that a new replica or a move would bring it.
+
+    It knows the limit of each node, and the memory for the series of each group and move. Only `note` may be called
+    outside a turn.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
         self._context = context
@@ -39,7 +46,10 @@ class SeriesFit:
         self._move_bytes: dict[int, int] = {}
         self._unknown_since_ms: dict[NodeId, int] = {}
         self.own_needed_bytes = 0
-        """What this node's series would take after a change that waits for its memory, or else 0. For any thread."""
+        """The memory that this node's series would need after a change that waits for memory, or 0 if none waits.
+
+        Any thread may read it.
+        """
 
     def note(self, node: NodeId, load: SeriesLoad) -> None:
         self._limits[node] = load.limit_bytes
@@ -47,7 +57,10 @@ class SeriesFit:
         self._move_bytes.update(load.move_bytes)
 
     def begin_round(self) -> SeriesLoad:
-        """Return what this node tells in its next probes. Only a leader speaks for a group, since others may lag."""
+        """Return the memory figures that this node sends in its next probes.
+
+        Only a leader reports the figures of a group, since other members may lag.
+        """
         led = {member.group: member for member in self._groups if member.raft.has_committed_own_term}
         moves = self._undecided_moves()
         load = SeriesLoad(
@@ -63,11 +76,11 @@ class SeriesFit:
         return load
 
     def admits_replica(self, roster: Roster, member: DataGroupMember, node: NodeId) -> bool:
-        """True if the leader `member` may make a node its learner."""
+        """Return True if `node` has enough memory for the leader `member` to add it as a learner."""
         return member.store.schema.series_bytes <= FEW_BYTES or self._fits(roster, node)
 
     def admits_move(self, move: Move) -> bool:
-        """True if the fence of a move may go up. Its series follow with the install."""
+        """Return True if the receiving nodes have enough memory for a move's series, so that it may be fenced."""
         roster = self._cluster.state.roster
         assert roster is not None, "a cluster with moves has a roster"
         size_bytes = self._most_bytes_of(roster, move)
@@ -103,14 +116,17 @@ class SeriesFit:
         return sum(filter(None, sizes)) + self._cluster.state.tag_keys.size_bytes
 
     def _bytes_of(self, roster: Roster, header: NodeId) -> int | None:
-        """The memory of a group's series. None until its leader has told it."""
+        """Return the memory that a group's series take, or None until its leader has reported it."""
         member = self._groups.get(GroupId(header))
         if member is not None and member.raft.has_committed_own_term:
             return member.store.schema.series_bytes
         return self._group_bytes.get(header) if roster.table.slots_of(header) else 0
 
     def _most_bytes_of(self, roster: Roster, move: Move) -> int | None:
-        """A new move counts as its whole source. If that fits, it need not wait for the next probes."""
+        """Return the memory that a move's series take, or that of its whole source group while that is unknown.
+
+        If this upper bound fits, a new move need not wait for the next probes.
+        """
         return self._move_bytes.get(move.number, self._bytes_of(roster, NodeId(move.source)))
 
     def _undecided_moves(self) -> list[Move]:
@@ -129,12 +145,15 @@ def _wanted_groups(roster: Roster, node: NodeId) -> set[NodeId]:
 
 
 def _gaining_nodes(roster: Roster, move: Move) -> frozenset[NodeId]:
-    """A node in both groups has the series twice only until the release."""
+    """Return the nodes that are in the target group of a move, but not in its source group.
+
+    A node in both groups has the series twice only until the release.
+    """
     return _members_of(roster, move.target) - _members_of(roster, move.source)
 
 
 def _moved_bytes(source: DataGroupMember, move: Move) -> int:
-    """The buckets of a database are taken to be equally large."""
+    """Estimate the memory of the series that a move takes along, assuming buckets of equal size."""
     states = source.slots.states
     size_bytes = 0
     for database, buckets in source.slots.in_slots(move.slots).items():

@@ -26,7 +26,7 @@ def cause_and_remedy(error: UnfitReplica, data_dir: str) -> str:
 
 
 def lone_copy_remedy(refusal: str, data_dir: str) -> str:
-    """For an old copy from the time when its node was the whole cluster."""
+    """Return the advice for a directory that is an old copy from when its node was the whole cluster."""
     return (
         f"{refusal}. The copy is older than the other nodes, so it may have acknowledged writes that they lack. "
         f"First save them with 'iotdb-cluster backup DESTINATION --from-dir {data_dir}'. Then {_REJOIN}"

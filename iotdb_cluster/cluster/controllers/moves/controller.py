@@ -30,7 +30,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId
 
 RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
-"""A source waits so long for its target to report the end of a flipped move."""
+"""How long the source group of a flipped move waits for the target group to report the end of the move."""
 
 
 class MoveController:
@@ -55,7 +55,7 @@ class MoveController:
         self._reachability = reachability
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._release_at_ms: dict[int, int] = {}
-        """For each flipped move whose release waits, when that wait ends."""
+        """For each flipped move whose release step is being delayed, the time at which the delay ends."""
 
     def check_data_group(self, meta: MetaGroupMember, member: DataGroupMember, now_ms: int) -> None:
         group, book = member.group, meta.state.moves
@@ -85,7 +85,11 @@ class MoveController:
                 self._report(MetaStep.COPIED, record.move, group, now_ms)
 
     def _may_fence(self, state: MetaState, member: DataGroupMember, move: Move, now_ms: int) -> bool:
-        """True if a majority has the bulk, no other member is on its way there, and all have memory for its series."""
+        """Return True if the source group may now block writes to the moving slots.
+
+        That requires that a majority of the target has the bulk (the initial copy), that no other member is still
+        copying it or waiting for a split, and that all members have memory for the move's series.
+        """
         if not self._copies.is_copied(member, move.number) or not self._reachability.series_fit.admits_move(move):
             return False
         others = self._copies.members_without_bulk(member, move.number)
@@ -97,10 +101,11 @@ class MoveController:
         return not any(self._reachability.is_splitting(node, now_ms) for node in awaited)
 
     def _install(self, member: DataGroupMember, move: Move) -> GroupStep | None:
-        """The install of a move; None while it must wait.
+        """Return the install step of a move, or None while it must wait.
 
-        Its files must be durable here. And the copy of an earlier move must be dropped, because an install only adds.
-        An install in the log is not repeated: it is large, and a follower would need its files even without an effect.
+        The move's files must be durable on this node. Any copy from an earlier move must have been dropped, because an
+        install only adds data. An install that is already in the log is not repeated: it is large, and a follower would
+        need its files even if it had no effect.
         """
         if member.installs.has_move(move.number):
             return None
@@ -109,7 +114,10 @@ class MoveController:
         return self._copies.install_of(move.number)
 
     def _awaits_target(self, state: MetaState, move: Move, now_ms: int) -> bool:
-        """Before format 9, a late member of the target pulls from its leader, and needs nothing of the source."""
+        """Return True while the source delays its release, because the target has not reported the end of the move.
+
+        Before format 9, a late member of the target pulls from its leader, and needs nothing of the source.
+        """
         record = state.moves.record(move.number)
         if record is None or record.decision is None or move.target in record.ended:
             return False
@@ -125,7 +133,10 @@ class MoveController:
 
 
 def _due_adoption(state: MetaState, member: DataGroupMember) -> Adoption | None:
-    """The spread databases that a group does not know yet, with its slots of them."""
+    """Return the adoption of the sharded databases that a group does not know yet, or None if it knows all.
+
+    The adoption lists the slots of these databases that the group owns.
+    """
     table, known = state.table, member.slots.states.slot_map
     if table is None or not (new := table.slot_map.spread[len(known.spread) :]):
         return None

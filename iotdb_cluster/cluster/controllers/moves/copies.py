@@ -34,11 +34,15 @@ ASK_AGAIN_MS = 1_000
 
 IDLE_POLL_MIN_MS = 10
 BUSY_POLL_MS = 20
-"""The interval while slots move. It is short, because a fence blocks writes until the last copy ends."""
+"""The polling interval while slots move. It is short, because a fence blocks writes until the last copy ends."""
 
 
 class CopyController:
-    """Copies the moves into the groups of this node, one at a time. Each member of a target does that for itself.
+    """Copies the files of moving slots into this node's replicas of the target groups, one move at a time.
+
+    Each member of a target group does that for itself. The *bulk* is the initial copy. The *fence* is the entry that
+    stops writes to the moving slots at the source, and the *rest* is what is still missing then. The *install* is the
+    target's entry that adds the files to its store. A member accepts it only once it has the files.
 
     1. While the source still takes writes, a member copies the bulk, in rounds (`CopyProgress`).
     2. Behind the fence, it copies the rest. Writers wait for that, so it interrupts any bulk.
@@ -63,16 +67,22 @@ class CopyController:
         self._copier = MoveCopier(context, offered_files, settings, self._yield_to_urgent)
         self._sources = SourceChooser(context, cluster, groups, offered_files, self._copier.call_timeout_ms)
         self.progress: dict[int, CopyProgress] = {}
-        """Moves into groups of this node, by number."""
+        """The progress of each move into a group of this node, by the move's number."""
         self._wanted_installs: dict[int, tuple[GroupId, GroupStep]] = {}
-        """Each is attempted once. A leader that still needs the entry accepted sends it again."""
+        """The install entries whose files this node must pull, with their groups, by the move's number.
+
+        Each is attempted once. A leader that still needs the entry accepted sends it again.
+        """
         self._pulling: set[int] = set()
         """Moves whose files are being pulled: one, or two while an urgent move interrupts another one."""
         self._failures = CopyFailures(context.clock)
         self._leftovers = MoveLeftovers(context, groups)
 
     def is_copied(self, member: DataGroupMember, move: int) -> bool:
-        """True once a majority of the group has the bulk, this node included. An install needs a majority."""
+        """Return True once a majority of the target group, including this node, has the initial copy of a move.
+
+        An install needs a majority.
+        """
         progress, membership = self.progress.get(move), member.raft.membership
         if progress is None or progress.replica is not member or membership is None or not progress.is_copied:
             return False
@@ -80,32 +90,38 @@ class CopyController:
         return 2 * count > len(membership.voters)
 
     def members_without_bulk(self, member: DataGroupMember, move: int) -> frozenset[NodeId]:
-        """The other voters that this leader has not seen with the bulk."""
+        """Return the other voters that this leader does not know to have the initial copy (the bulk) of a move."""
         progress, membership = self.progress.get(move), member.raft.membership
         if membership is None:
             return frozenset()
         return membership.voters - {self._context.me.identifier, *(progress.copied_at if progress else ())}
 
     def copied_bytes(self) -> int:
-        """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
+        """Return how many bytes of the running moves have arrived at this node.
+
+        A file that is pulled again adds nothing.
+        """
         return sum(progress.new_bytes for progress in self.progress.copy().values())
 
     def is_fetching_rest(self) -> bool:
-        """True while the last files of a move arrive in the ordinary way. An abort could not make that any shorter."""
+        """Return True during the first attempt to fetch a move's last files from the node that gave the bulk.
+
+        Aborting the move could not shorten that work.
+        """
         return any(progress.is_fetching_rest for progress in self.progress.copy().values())
 
     def waits_for_room(self) -> bool:
         return any(progress.waits_for_room for progress in self.progress.copy().values())
 
     def install_of(self, move: int) -> GroupStep | None:
-        """The install of a move; None until all of its content behind the fence is durable here."""
+        """Return the install step of a move, or None until all its content up to the fence is durable here."""
         progress = self.progress.get(move)
         if progress is None or progress.replica is None:
             return None
         return progress.install if progress.replica is self._groups.get(progress.replica.group) else None
 
     def want_install(self, group: GroupId, step: GroupStep) -> None:
-        """Pull the files of an install entry. This member can't accept the entry without them."""
+        """Ask the copying thread to pull the files of an install entry, without which this member cannot accept it."""
         self._wanted_installs[step.move] = (group, step)
 
     async def run(self) -> None:
@@ -144,7 +160,7 @@ class CopyController:
         return progress
 
     def _incoming(self) -> list[tuple[MoveRecord, DataGroupMember]]:
-        """The undecided moves into groups of this node whose install is neither in the log here nor applied."""
+        """Return the undecided moves into this node's groups whose install is neither in the local log nor applied."""
         incoming = []
         for record in self._cluster.state.moves.records:
             member = self._groups.get(record.move.target)
@@ -170,7 +186,11 @@ class CopyController:
                 await self._attempt(record.move.number, partial(self._copy_rest, member, record), progress.rest_retries)
 
     async def _yield_to_urgent(self, move: int, is_for_install: bool) -> None:
-        """Copy urgent files first. Raises `Busy` if the rest of this bulk has become urgent itself, or useless."""
+        """Interrupt a slow copy to copy urgent files first.
+
+        Raises `Busy` if the interrupted bulk copy should not continue, because its move is now fenced, decided or
+        urgent.
+        """
         await self._copy_urgent()
         if is_for_install:
             return  # The log of the group decides whether these files are needed, not the meta log.
@@ -262,7 +282,10 @@ class CopyController:
         await self._fetch(Fetch(member, step.move, source, progress, pace), step.slots, seals=not step.names_files)
 
     async def _fetch(self, fetch: Fetch, slots: Sequence[Slot], *, seals: bool = False) -> MoveContent:
-        """Get and verify files with all points of an offer. With `seals`, they become those that an install takes."""
+        """Fetch and verify files that hold all points of a source's offer, and return the resulting content.
+
+        With `seals`, these files are also recorded as the ones that the install entry will use.
+        """
         member, move = fetch.member, fetch.move
         if member.is_closed:
             raise UnknownGroup(f"this node has left group {member.group}")

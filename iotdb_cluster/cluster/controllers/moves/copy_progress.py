@@ -1,4 +1,4 @@
-"""What a node knows of its own copy of a move."""
+"""Tracks how far this node has copied the files of a move."""
 
 from collections.abc import KeysView, Sequence
 from dataclasses import dataclass, field
@@ -19,13 +19,16 @@ from iotdb_cluster.types.identity import Node, NodeId
 log = structlog.get_logger()
 
 LAST_ROUND_BYTES = 16 * MIB
-"""A round of the bulk that fetches no more than this is so short that little is written meanwhile."""
+"""A round of the bulk that fetches at most this many bytes is the last one, because little is written during it."""
 
 REFRESH_MS = 60_000
-"""A member that waits for the others fetches the newest files at this interval."""
+"""The interval at which a member that has the bulk fetches the newest files while it waits for the others."""
 
 WARN_AFTER_MS = 10_000
-"""A copy is refused for moments in every move, for example until the source has applied the fence."""
+"""How long a copy must keep failing before a warning is logged.
+
+Short refusals occur in every move, for example until the source has applied the fence.
+"""
 
 WARN_AGAIN_MS = 60_000
 
@@ -40,7 +43,7 @@ class CopyStage(Enum):
     HAS_BULK = "has the bulk"
     """Only the last files are missing, so the source may fence."""
     HAS_ALL = "has all"
-    """The content behind the fence is durable here."""
+    """All content up to the fence is durable on this node."""
 
 
 class CopyActivity(Enum):
@@ -51,7 +54,7 @@ class CopyActivity(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PlannedOffer:
-    """A paged offer, and files under their staged names that have exactly its points."""
+    """A source's paged offer, together with the staged files that were chosen to hold exactly its points."""
 
     offer: RemoteHistory
     content: MoveContent
@@ -84,7 +87,9 @@ class RetryBackoff:
 
 @dataclass(slots=True)
 class CopyProgress:
-    """One move into one replica. Only the thread that copies changes it, and any thread may read it.
+    """The progress of copying one move's files into one replica.
+
+    Only the copying thread changes it, and any thread may read it.
 
     The bulk is copied in *rounds*, because the source writes and merges files meanwhile. Each round fetches what has
     changed since the one before. So writers wait only for the last files, however long the first round took.
@@ -95,29 +100,32 @@ class CopyProgress:
     stage: CopyStage = CopyStage.NEEDS_BULK
     activity: CopyActivity = CopyActivity.IDLE
     install: GroupStep | None = None
-    """With `HAS_ALL`: the step that this member enters if it leads."""
+    """In the stage `HAS_ALL`, the install step that this member proposes if it is the leader."""
     copied_at: set[NodeId] = field(default_factory=set)
     """Other members of the target that have the bulk, as far as this leader knows."""
     ask_at_ms: int = 0
     bulk_retries: RetryBackoff = field(default_factory=RetryBackoff)
     member_retries: RetryBackoff = field(default_factory=RetryBackoff)
-    """For asking the other members of the target whether they have the bulk."""
+    """The backoff for asking the other members of the target whether they have the bulk."""
     rest_retries: RetryBackoff = field(default_factory=RetryBackoff)
-    """For the files behind the fence."""
+    """The backoff for fetching the last files after the fence."""
 
     source: Node | None = None
     """The node that gave the bulk, unless a later file of it was damaged."""
     damaged_sources: list[Node] = field(default_factory=list)
     """The nodes whose files were damaged. The one that failed most recently is last."""
     may_link: bool = True
-    """False after a staged file was damaged. A link would share the damage, but a source notices it when it is read."""
+    """Whether files of a local source may be hard-linked instead of copied. It is False once a staged file was damaged.
+
+    A link would share the damage, whereas a source notices the damage when the file is read.
+    """
     refused_since_ms: int | None = None
     """When a source first refused the bulk."""
     fenced_since_ms: int | None = None
     """When this node first asked for the files behind the fence."""
     has_begun_rest: bool = False
     is_fetching_rest: bool = False
-    """True during the first attempt at these files, if they come from the source of the bulk."""
+    """True during the first attempt to fetch the last files, if they come from the node that gave the bulk."""
     last_copied: PlannedOffer | None = None
     """The last offer whose planned files have all arrived."""
     last_round_bytes: int | None = None
@@ -130,13 +138,13 @@ class CopyProgress:
     started_bytes: int = 0
     """`pulled_bytes` when the current pull started."""
     new_bytes: int = 0
-    """All bytes that have brought the move nearer to its end. A file that is pulled again and again adds nothing."""
+    """The total bytes that count as progress of the move. A file that is pulled again and again adds nothing."""
     furthest: dict[bytes, int] = field(default_factory=dict)
     """How far each file has ever been pulled, by its digest."""
     compared: set[bytes] = field(default_factory=set)
     """The digests of the staged files that were compared with other files of a source."""
     round_compared_bytes: int = 0
-    """The size of those that were first compared in this round. That may take as long as fetching them."""
+    """The size of the files that were first compared in this round. Comparing may take as long as fetching."""
 
     @property
     def is_copied(self) -> bool:
@@ -152,7 +160,10 @@ class CopyProgress:
         return self.stage is CopyStage.NEEDS_BULK
 
     def note_round(self, source: Node, now_ms: int) -> None:
-        """A round of the bulk is complete. It is the last one if it was short, or if the rounds do not get shorter."""
+        """Record a completed round of the bulk copy.
+
+        The member has the bulk if the round was short, or if the rounds no longer get shorter.
+        """
         fetched_bytes = self.pulled_bytes - self.started_bytes + self.round_compared_bytes
         self.round_compared_bytes = 0
         is_shrinking = self.last_round_bytes is None or 2 * fetched_bytes <= self.last_round_bytes
@@ -176,7 +187,10 @@ class CopyProgress:
         self._note_gain(gain)
 
     def note_comparison(self, period: Period) -> None:
-        """A long comparison is progress, or the move would be aborted. Each file counts once."""
+        """Count the comparison of a period's files as progress, once per file.
+
+        Otherwise a move would be aborted during a long comparison.
+        """
         gain = sum(file.size for file in period.files if file.digest not in self.compared)
         self.compared.update(file.digest for file in period.files)
         self.round_compared_bytes += gain
@@ -194,7 +208,10 @@ class CopyProgress:
             self.source = None
 
     def damaged_last(self, sources: Sequence[Node]) -> list[Node]:
-        """A damaged source is still asked if no other one responds, because it may be repaired by now."""
+        """Return the source nodes, with those that had damaged files at the end.
+
+        A damaged source is still asked if no other one responds, because it may be repaired by now.
+        """
         sound = [node for node in sources if node not in self.damaged_sources]
         return sound + [node for node in self.damaged_sources if node in sources]
 
@@ -205,7 +222,7 @@ class CopyProgress:
 
 
 class CopyFailures:
-    """Logs why the copy of a move does not go on: as a warning if that lasts, and then once a minute."""
+    """Logs why the copy of a move fails. A lasting failure is logged as a warning, once per minute."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -18,19 +18,20 @@ from iotdb_cluster.types.identity import LogIndex
 log = structlog.get_logger()
 
 READ_INDEX_TIMEOUT_MS = 250
-"""Short, because a fence may need this thread."""
+"""The timeout for getting a read index. It is short, because a fenced move may need this thread."""
 
 READ_INDEX_INTERVAL_MS = 1_000
 
 
 class MoveLeftovers:
-    """Deletes the staged files of ended moves once no install can need them. The thread that copies files calls it.
+    """Deletes the staged files of ended moves once no install can need them. The copying thread calls it.
 
-    It is not enough that the meta log knows the end of a move. A replica that is behind may still get the install
-    entry, and needs the files for it. So the replica first applies all that its group had committed by then.
+    It is not enough that the meta log knows the end of a move. A lagging replica may still get the install entry, and
+    needs the files for it. So the replica first applies everything that its group had committed by then.
 
-    The exception is a replica whose snapshot lacks room. It would never get that far, because the staged files have the
-    room that the same points need in the snapshot. It gives them up, and would pull them again for an install entry.
+    The exception is a replica that lacks disk space for a snapshot. It would never catch up, because the staged files
+    occupy the space that the same points need in the snapshot. It deletes the staged files, and would pull them again
+    for an install entry.
     """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
@@ -44,7 +45,7 @@ class MoveLeftovers:
         self._moves_of(member).setdefault(move, None)
 
     async def delete(self, book: MoveBook) -> None:
-        """Have the files deleted of all moves that are over for their replica here."""
+        """Schedule the deletion of the staged files of every move that has ended for this node's replica."""
         self._staged = {member: self._moves_of(member) for member in self._groups}
         now_ms = self._context.clock.now_ms()
         may_ask = now_ms >= self._ask_at_ms

@@ -1,4 +1,4 @@
-"""Brings the files of a move's offer into the staging directory of its target."""
+"""Copies the files that a move's source offers into the staging directory of the target replica."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
@@ -29,21 +29,21 @@ class MoveSettings:
     timeout_s: int = 600
     """A move without progress for this long is aborted."""
     call_timeout_ms: int = 5_000
-    """If a source does not answer in this time, the next one is asked. Writers may be waiting."""
+    """The timeout of a call to a source node, after which the next node is asked. Writers may be waiting."""
 
 
 class Pace(Enum):
     BULK = "bulk"
-    """Limited by `mb_per_second`; urgent copies go first."""
+    """The copy is limited by `mb_per_second`, and urgent copies interrupt it."""
     LATE = "late"
-    """As `BULK`, but it also continues when the move is fenced: an install entry needs these files."""
+    """Like `BULK`, but the copy continues when the move is fenced, because an install entry needs these files."""
     AT_ONCE = "at once"
     """No rate limit: writes are blocked until this last copy ends."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fetch:
-    """One attempt to get all files of an offer."""
+    """The arguments of one attempt to get all files that a move's source offers."""
 
     member: DataGroupMember
     move: int
@@ -51,13 +51,13 @@ class Fetch:
     progress: CopyProgress
     pace: Pace
     damaged: tuple[DataFile, ...] = ()
-    """They are verified once more, although they were sound when they arrived."""
+    """Staged files that a comparison found damaged. They are verified again, although they arrived intact."""
     earlier: EarlierFiles | None = None
-    """The plan may have chosen some of these."""
+    """Files that an earlier node has left in this directory, which the plan may reuse instead of pulling them."""
 
 
 class MoveCopier:
-    """Links the files that this node's own disk has in the source group, and pulls all others.
+    """Fetches a move's files: it hard-links those of this node's own source replica, and pulls all others.
 
     The store reads each file once, as soon as it is here. So an offer costs only the files that are new in it.
 
@@ -82,7 +82,7 @@ class MoveCopier:
         return min(self._settings.call_timeout_ms, self._context.settings.connection_time_out_ms)
 
     async def planned(self, fetch: Fetch) -> Fetch:
-        """Choose the files for a paged offer. Any other offer names them itself."""
+        """Return `fetch` with the files chosen for a paged offer. Any other offer already names its files."""
         if fetch.source.history is None:
             return fetch
         store = fetch.member.store
@@ -93,7 +93,10 @@ class MoveCopier:
         return replace(fetch, source=source, damaged=plan.damaged_in(source.content), earlier=earlier)
 
     async def fetch(self, fetch: Fetch) -> None:
-        """Raise `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged one is damaged."""
+        """Bring all files of the offer into the staging directory, and verify them.
+
+        Raises `DiskNearlyFull` if the files do not fit, and `Corruption` if a staged file is damaged.
+        """
         content, progress = fetch.source.content, fetch.progress
         staging = fetch.member.store.moves.staging(fetch.move)
         staging.begin(content, is_urgent=fetch.pace is Pace.AT_ONCE)
@@ -130,7 +133,7 @@ class MoveCopier:
             )
 
     async def _fetch_new(self, fetch: Fetch, new: dict[DataFile, str]) -> int:
-        """Get these files from their paths at the source. Return the size of the linked ones."""
+        """Link or pull the missing files, given with their paths at the source. Return the size of the linked ones."""
         progress, staging = fetch.progress, fetch.member.store.moves.staging(fetch.move)
         to_pull, linked_bytes = dict(new), 0
         for file, path in new.items() if fetch.source.is_local and progress.may_link else ():
@@ -153,7 +156,10 @@ class MoveCopier:
         return linked_bytes
 
     async def _prepare_others(self, fetch: Fetch) -> None:
-        """Files from before a restart are read again. That may take minutes, so urgent copies go first."""
+        """Verify the staged files that are suspect or not yet prepared, such as those from before a restart.
+
+        That may take minutes, so urgent copies may interrupt it.
+        """
         for file in (*fetch.damaged, *fetch.member.store.moves.unprepared(fetch.move, fetch.source.content)):
             _prepare(fetch, file)
             await self._give_way(fetch)
@@ -187,7 +193,10 @@ class MoveCopier:
 
 
 def _prepare(fetch: Fetch, file: DataFile) -> None:
-    """The files of a move that format 1 has begun are converted first, all together."""
+    """Let the store verify and index one staged file.
+
+    Files of a move that began in format 1 are skipped, because they are first converted all together.
+    """
     if fetch.source.content.version == MANIFEST_VERSION:
         fetch.member.store.moves.prepare_file(fetch.move, file)
 

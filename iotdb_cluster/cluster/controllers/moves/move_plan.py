@@ -1,4 +1,7 @@
-"""Plans a move's copy with the routine of snapshots, which keeps the staged files that have the source's points."""
+"""Plans which files a move must fetch, and keeps the staged files that already hold the source's points.
+
+It uses the same planner as the copying of snapshots.
+"""
 
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from dataclasses import replace
@@ -42,7 +45,10 @@ class MovePlan:
     async def applied_to(
         self, source: MoveSource, earlier: EarlierFiles, give_way: Callable[[], Awaitable[None]]
     ) -> MoveSource:
-        """The offer with the files that together have its points. Those that are here already have no path."""
+        """Return `source` with the files that together hold its points.
+
+        Files that are already here get an empty path.
+        """
         range_sources = RangeSources(self._offer, source.helpers, is_move=True)
         holdings = self._with_earlier_files(earlier)
         plan = await plan_copy(self._offer, holdings, between_ranges=give_way, range_sources=range_sources)
@@ -61,7 +67,10 @@ class MovePlan:
         return tuple(file for file in content.files if file.directory_path in self._checksums[file.database].damaged)
 
     def _with_earlier_files(self, earlier: EarlierFiles) -> dict[str, list[Holding]]:
-        """Only the first round looks at them. Their deletions stay out, since they would hit the target's buckets."""
+        """Return the staged files by database. The first round adds those that an earlier node has left here.
+
+        The deletions of those earlier files are left out, because they would hit the target's own buckets.
+        """
         holdings = self._holdings()
         if not self._is_local and self._progress.last_copied is None:
             for path in self._checksums:
@@ -96,7 +105,7 @@ class MovePlan:
         return holdings
 
     def _staged_content(self) -> MoveContent | None:
-        """What the last attempt has wanted. None if no record of it can be used."""
+        """Return the content that the last attempt wanted to stage, or None if there is no usable record of it."""
         try:
             content = self._staging.sealed() or self._staging.content()
         except MalformedInput:
@@ -116,7 +125,7 @@ class MovePlan:
         return checksum
 
     def _remember_checksums(self, plan: CopyPlan) -> None:
-        """If the source changes, the files that it has given need not be read."""
+        """Save the checksums of the planned periods, so that their files need not be read if the source changes."""
         for path, periods in plan.periods.items():
             for period, checksum in periods:
                 if checksum is not None:
@@ -131,7 +140,10 @@ def _without(content: MoveContent, files: Container[DataFile]) -> MoveContent:
 
 
 def _last_border(database: DatabaseContent, marked: Mapping[str, Sequence[int]]) -> int | None:
-    """The latest marked time that divides no staged file. Those from another replica may have other borders."""
+    """Return the latest marked time that lies inside no staged file, or None if there is none.
+
+    Files from another replica may have other boundaries than those of the present source.
+    """
     for time in sorted(marked.get(database.path, ()), reverse=True)[:MARK_MAX_COUNT]:
         if not any(file.min_time <= time < file.max_time for file in database.files):
             return time

@@ -34,15 +34,18 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 log = structlog.get_logger()
 
 LEAST_BYTES_PER_MS = 1_000
-"""A move gets more time before its first bytes arrive, as if its files were divided at 1 MB/s."""
+"""The assumed speed of splitting files (1 MB/s), from which a move gets extra time before its first bytes."""
 
 LEAST_FENCE_MS = 5_000
 FENCE_ELECTIONS = 3
-"""However short the write deadline is, a fence may last so long, and for so many election timeouts."""
+"""The minimum time that a fence may last, in election timeouts, however short the write deadline is.
+
+`LEAST_FENCE_MS` is a second minimum, in milliseconds.
+"""
 
 
 class Stage(NamedTuple):
-    """The bulk or the fence of an undecided move, as this leader has seen it."""
+    """The phase of an undecided move (bulk copy or fence), and when this leader saw it begin and last advance."""
 
     is_copied: bool
     begun_at_ms: int
@@ -57,15 +60,15 @@ class PlanInputs(NamedTuple):
 
 
 class DueMoves(NamedTuple):
-    """What is left to do until each slot has its wanted owner."""
+    """The moves that are still needed until each slot has its wanted owner."""
 
     next_moves: tuple[SlotTransfer, ...] = ()
     headers: frozenset[NodeId] = frozenset()
-    """The headers that have slots to give or to get, now or in later moves."""
+    """The header nodes of the groups that give or receive slots, now or in later moves."""
 
 
 class MovePlanner:
-    """Enters the wanted owners of slots, starts the moves that lead there, and aborts those that are stuck or useless.
+    """Plans which group should own each slot, starts the necessary moves, and aborts stuck or useless moves.
 
     It looks only at applied entries, so a new leader of the meta group continues where the last one stopped.
     Without settings it starts no move.
@@ -77,9 +80,9 @@ class MovePlanner:
         self._settings = settings
         self._repeats = RepeatLimit(context.settings.election_timeout_max_ms)
         self._stages: dict[int, Stage] = {}
-        """Of the undecided moves, by number."""
+        """The stage of each undecided move, by the move's number."""
         self._ended_fences: dict[tuple[GroupId, GroupId], set[int]] = {}
-        """By source and target, the moves of the present change that this leader has aborted behind their fence."""
+        """The moves of the present rebalancing that this leader has aborted after their fence, by source and target."""
         self._planned_for: PlanInputs | None = None
         self._plan = DueMoves()
         self._logged_round: int | None = None
@@ -88,7 +91,10 @@ class MovePlanner:
         return frozenset(map(NodeId, meta.state.moves.groups)) | self._current_plan(roster, meta.state).headers
 
     def _current_plan(self, roster: Roster, state: MetaState) -> DueMoves:
-        """Planning looks at every slot, so the plan is kept until one of its inputs changes."""
+        """Return the moves that are due.
+
+        Planning looks at every slot, so the plan is kept until one of its inputs changes.
+        """
         if self._settings is None:
             return DueMoves()
         book, placement = state.moves, state.placement
@@ -122,7 +128,10 @@ class MovePlanner:
             self._propose(("intend", book.newest, transfer), payload, now_ms)
 
     def _propose_plan(self, state: MetaState, roster: Roster, now_ms: int) -> None:
-        """All groups have their members by now, so regrouping never delays the restoring of replicas."""
+        """Compute the wanted owners of the slots, and propose them if a plan is due or they have changed.
+
+        All groups have their members by now, so regrouping never delays the restoring of replicas.
+        """
         placement = state.placement
         # The next node on the ring would change the groups again, so regrouping waits for all that are joining.
         spare_bytes = {} if roster.joining else self._reachability.spare_bytes(roster.staying, now_ms)
@@ -159,9 +168,10 @@ class MovePlanner:
         return stage._replace(advanced_at_ms=now_ms) if self._is_advancing(record, state, now_ms) else stage
 
     def _is_advancing(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
-        """True if a node of the move is at work. It serves one move after the other, so this one may wait its turn.
+        """Return True if a node of the move is copying or splitting files.
 
-        Behind the fence, writers wait. So there, only the work counts that the next attempt would need, too.
+        A node serves one move after the other, so its work on another move also counts. After the fence, writers are
+        waiting. Then only the fetching of the last files counts, which the next attempt would need, too.
         """
         targets = [node.identifier for node in state.members_of(NodeId(record.move.target))]
         if record.copied:
@@ -195,7 +205,10 @@ class MovePlanner:
         return 1_000 * (self._settings or MoveSettings()).timeout_s
 
     def _bulk_timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """How long the bulk may show no progress. A split shows none while it waits, or on an earlier release."""
+        """Return how long the bulk copy may show no progress before its move is aborted.
+
+        Larger databases get longer, because a split shows no progress while it waits, or on an earlier release.
+        """
         # The whole database counts, because all of its files are divided before any of its buckets is copied.
         slots = set(record.move.slots)
         size = sum(sum(sizes.values()) for sizes in placement.sizes.values() if not slots.isdisjoint(sizes))
@@ -207,6 +220,9 @@ class MovePlanner:
 
 
 def _would_regroup_with_room(state: MetaState, roster: Roster) -> bool:
-    """False if nothing waits: one bucket may be so large that a further group would not make the nodes more even."""
+    """Return True if the placement would change if every node had unlimited disk space.
+
+    It may not change: one bucket can be so large that another group would not balance the nodes any better.
+    """
     unlimited = dict.fromkeys(roster.staying, sys.maxsize)
     return state.placement.plan(roster.table, roster.staying, state.moves, unlimited) != state.placement.wanted

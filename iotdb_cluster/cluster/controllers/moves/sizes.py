@@ -10,7 +10,7 @@ _CHANGE_DIVISOR = 10
 _LEAST_CHANGE_BYTES = 4_096
 
 _POINT_BYTES = 4
-"""What a point in memory is assumed to need in a file."""
+"""The assumed size in a file of a point that is still in memory."""
 
 
 def changed_sizes(state: MetaState, member: DataGroupMember) -> Sizes:

@@ -27,13 +27,16 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 ASK_TIMEOUT_MS = 500
-"""Timeout of the question whether another member has its copy. It is asked again later."""
+"""The timeout for asking another member whether it has its copy. The request is repeated later."""
 
 SAME_SOURCE_MS = 1_000
 """After a fence, ask only the source of the bulk for this long. It may not have applied the fence yet."""
 
 COPY_BYTES_PER_MS = 64 * MIB // 1_000
-"""A member waits for its own replica of the source for as long as a copy from another node would take at this rate."""
+"""The assumed speed of a copy from another node.
+
+A member waits for its own replica of the source for as long as such a copy would take.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,20 +45,20 @@ class MoveSource:
 
     node: Node
     is_local: bool
-    """True if it is this node. Its files can be linked, and reading them needs no call."""
+    """True if the source is this node, so that its files can be hard-linked and read without a remote call."""
     group: GroupId
     content: MoveContent
     paths: tuple[str, ...]
     history: RemoteHistory | None = None
-    """From format 9 on, this lists the files, and `content` has none until `MovePlan` has chosen them."""
+    """The source's paged list of files, from format 9 on. `content` then has no files until `MovePlan` chooses them."""
     helpers: Sequence[Helper] = ()
-    """The other members of its group, for the unknown ranges of `history`."""
+    """Functions that ask the source group's other members for the time ranges that `history` cannot supply."""
     helper_nodes: Mapping[bytes, Node] = field(default_factory=dict)
-    """By the digest of each file that a helper serves. Its path is one at that node."""
+    """The node for each file that another member serves, by the file's digest. The file's path is one at that node."""
 
 
 class SourceChooser:
-    """Gets the offer of a move from the node that costs this member least.
+    """Chooses the cheapest member of a move's source group to copy from, and asks it to offer its files.
 
     Each replica of the source has the same points in other files, so a change of the node is expensive. Both sides may
     have to read all files to compare them. Before format 9, all are copied again.
@@ -95,7 +98,7 @@ class SourceChooser:
         return await self._first_offer(record, nodes, partial(self._waits_for_bulk, record, progress), fenced=False)
 
     async def for_rest(self, record: MoveRecord, progress: CopyProgress) -> MoveSource:
-        """The files behind the fence."""
+        """Return an offer of the move's files as they are after the fence."""
         preferred = self._preferred(record, progress)
         if self._is_patient(progress, preferred) and preferred is not None:
             nodes = [preferred]
@@ -104,7 +107,7 @@ class SourceChooser:
         return await self._first_offer(record, nodes, lambda node, refusal: False, fenced=True)
 
     async def for_install(self, member: DataGroupMember, step: GroupStep, progress: CopyProgress) -> MoveSource:
-        """The files for an install entry that the leader has sent.
+        """Return an offer of the files for an install entry that the leader has sent.
 
         The leader serves them whatever the meta log says. That log may not know the move yet, or not any more, while
         the group needs this member. But if the entry names no files, the usual source is cheaper while it has them.
@@ -125,7 +128,10 @@ class SourceChooser:
         return await self._ask(leader, member.group, step.move, self._call_timeout_ms, digest=digest, is_paged=is_paged)
 
     async def check_bulk_at(self, node: Node, record: MoveRecord) -> None:
-        """Raise unless another member of the target has the bulk. It waits briefly: a fence may need this thread."""
+        """Raise `RequestError` unless `node`, another member of the target group, has the move's initial copy.
+
+        The timeout is short, because a fenced move may need this thread.
+        """
         await self._ask(
             node, record.move.target, record.move.number, ASK_TIMEOUT_MS, is_paged=self.may_choose_own_files
         )
@@ -137,7 +143,7 @@ class SourceChooser:
         return node.identifier == self._context.me.identifier
 
     def _preferred(self, record: MoveRecord, progress: CopyProgress) -> Node | None:
-        """The member of the source from which this node needs the least."""
+        """Return the member of the source group from which this node would copy the least, if there is one."""
         members = self._members_of_source(record)
         if progress.source in members:
             return progress.source
@@ -156,7 +162,10 @@ class SourceChooser:
         return now_ms - progress.fenced_since_ms < patience_ms
 
     def _waits_for_bulk(self, record: MoveRecord, progress: CopyProgress, node: Node, refusal: RequestError) -> bool:
-        """True if a source is flushing or splitting its files, or may hear of the move in a moment."""
+        """Return True if this node should wait for a source that has refused, instead of asking the next one.
+
+        That is so if the source is flushing or splitting its files, or may hear of the move in a moment.
+        """
         is_busy = refusal.code == Busy.code
         if self._is_me(node) and self.may_choose_own_files and (is_busy or isinstance(refusal, OutcomeUnknown)):
             return True
@@ -170,7 +179,7 @@ class SourceChooser:
     async def _first_offer(
         self, record: MoveRecord, nodes: Sequence[Node], waits: Callable[[Node, RequestError], bool], *, fenced: bool
     ) -> MoveSource:
-        """A refusal that `waits` ends the search."""
+        """Ask the nodes in order, and return the first offer. A refusal for which `waits` is true is raised at once."""
         refusal = RequestError(f"group {record.move.source} has no members")
         for node in nodes:
             try:
@@ -233,7 +242,10 @@ class SourceChooser:
         return MoveSource(node, is_local, group, content, offered.paths)
 
     async def _list_periods(self, node: Node, request: bytes) -> bytes:
-        """A source that needs longer for a checksum still saves it, so a later attempt gets further."""
+        """Ask `node` for a page of its list of periods.
+
+        If a checksum takes longer than the call's timeout, the source still saves it, so a later attempt gets further.
+        """
         if self._is_me(node):
             return self._offered_files.list_periods(request)
         return await self._context.peers.list_periods(node, request, self._call_timeout_ms)

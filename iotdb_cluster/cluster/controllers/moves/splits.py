@@ -1,4 +1,7 @@
-"""Notices that this node divides files for a move, which shows no bytes (docs/internals/moves.md, "Splits")."""
+"""Detects that this node is splitting files for a move (docs/internals/moves.md, "Splits").
+
+A split is progress, although no bytes are copied during it.
+"""
 
 from enum import Enum
 
@@ -19,7 +22,7 @@ class SplitState(Enum):
 
 
 def split_state(groups: DataGroups, record: MoveRecord) -> SplitState:
-    """Tell what this node's replica of the source does for a move."""
+    """Return whether this node's replica of the source group is splitting files for a move, or lacks space for that."""
     source = groups.get(record.move.source)
     if source is None or record.decision is not None or not source.store.files.has_splits:
         return SplitState.IDLE
@@ -36,7 +39,7 @@ def split_state(groups: DataGroups, record: MoveRecord) -> SplitState:
 
 
 class SplitWatch:
-    """Follows the splits of this node for its probes. In a turn."""
+    """Tracks whether this node is splitting files, for its responses to probes. It is called in a turn."""
 
     def __init__(self, cluster: ClusterView, groups: DataGroups) -> None:
         self._cluster = cluster

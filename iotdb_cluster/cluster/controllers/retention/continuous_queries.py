@@ -49,13 +49,13 @@ CHECK_MS = 1_000
 """How often a node looks for changed times and due windows."""
 
 GRACE_MS = 2 * CHECK_MS
-"""A due window waits for the reports of its points. Otherwise they would cause a second computation."""
+"""How long a due window waits for the reports of its points, which would otherwise cause a second computation."""
 
 ROOM_RETRY_MS = 10_000
-"""The least pause between two attempts to store results that wait for room."""
+"""The shortest pause between two attempts to store results that the limit on series has refused."""
 
 ROOM_RETRY_SHARE = 20
-"""Such attempts run for at most one part in so many of the time."""
+"""The pause after an attempt to store refused results is at least this many times as long as the attempt."""
 
 _LOST_BEFORE_FORMAT_5 = "windows have no result, or an outdated one, because they begin before the expiry by a TTL"
 
@@ -69,7 +69,7 @@ class RunResult(NamedTuple):
     trusted_until: int = ALL_TIMES.first
     """The windows that begin before this time have ended. Points of the sources may confirm more than the clock."""
     refused: WaitingResults | None = None
-    """The results of this run for which the limit on series had no room."""
+    """The results of this run that were refused because of the limit on series."""
     has_found_room: bool = False
     """True if the run has created a target for a device whose results were waiting."""
 
@@ -77,7 +77,7 @@ class RunResult(NamedTuple):
 _NO_RUN = RunResult(0)
 
 Compute = Callable[[ContinuousQuery, range], Awaitable[RunResult]]
-"""Computes the first of some windows."""
+"""A function that runs a query for a leading part of the given range of windows."""
 
 
 class ContinuousQueryController:
@@ -106,14 +106,18 @@ class ContinuousQueryController:
         self._compute = compute
         self._look_at_ms = 0
         self._retry_at_ms: dict[str, int] = {}
-        """For each query with waiting results, when it tries them next."""
+        """For each query with results that the limit on series has refused, the time of the next attempt to store them.
+        """
 
     @property
     def due_in_ms(self) -> int:
         return max(0, self._look_at_ms - self._context.clock.now_ms())
 
     async def run(self, after_step: Callable[[], Awaitable[None]]) -> None:
-        """If that is due, report changes. The meta group's leader also expires, and lets each query take a step."""
+        """Run one round if it is due: report the changed time ranges of the data groups that this node leads.
+
+        The meta group's leader also runs the due rounds of expiry, and lets each query take one step.
+        """
         if self.due_in_ms > 0:
             return
         clock = self._context.clock
@@ -175,7 +179,10 @@ class ContinuousQueryController:
                 return  # The database moves, or was dropped.
 
     async def _report_lost_files(self, member: DataGroupMember, path: str) -> None:
-        """They come before the changes, because a DELETE mends only those incomplete ranges that are recorded."""
+        """Report the time ranges of a database's lost files to the meta group.
+
+        They are reported before the changes, because a DELETE clears only those incomplete ranges that are recorded.
+        """
         for loss in member.store.reads.losses_of(path):
             state = self._cluster.state
             if supports(state.format, Feature.INCOMPLETE_RANGES) and not state.knows_loss(path, loss):
@@ -183,7 +190,7 @@ class ContinuousQueryController:
                 await self._group_client.one(META_GROUP, report, self._context.write_deadline())
 
     async def _advance(self, query: ContinuousQuery) -> bool:
-        """Compute the oldest windows of the backlog, or take the waiting changes. True after progress."""
+        """Let a query take one step, and record the outcome in the meta log. Return True if it made progress."""
         if supports(self._cluster.state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
             return await self._adopt_rules(query)
         try:
@@ -233,7 +240,10 @@ class ContinuousQueryController:
         return now_ms >= self._retry_at_ms.setdefault(query.name, now_ms + ROOM_RETRY_MS)
 
     async def _retry_waiting(self, query: ContinuousQuery) -> ContinuousQueryAdvanced:
-        """Compute the first windows with waiting results again. The backlog stays as it is, so it holds no device."""
+        """Compute again the first windows whose results the limit on series has refused.
+
+        The backlog stays as it is, so that these retries do not delay the expiry of other devices.
+        """
         assert query.waiting is not None, "only a query with waiting results retries them"
         clock = self._context.clock
         schedule = statement_of(query, self._cluster.state.precision).schedule
@@ -273,7 +283,7 @@ class ContinuousQueryController:
         return self._step(query, until, result.warning, result, takes=takes)
 
     def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
-        """True while a query before this one writes results again that had expired. They would look lost until then."""
+        """Return True while an upstream query rewrites expired results, which would look lost until then."""
         state = self._cluster.state
         queries, now = state.continuous_queries, state.precision.from_ns(self._agreed_clock.estimate_ns())
         pending = PendingWindows(queries, state.precision, now)

@@ -1,4 +1,4 @@
-"""Finds the continuous queries and pipes that follow a change of some series.
+"""Finds the continuous queries and pipes that a change of some series affects.
 
 See docs/internals/retention.md, "Dependants".
 """
@@ -14,24 +14,27 @@ from iotdb_cluster.types.patterns import BELOW, overlap
 
 
 class Dependants(NamedTuple):
-    """What reads or writes some series. Each tuple is sorted by name."""
+    """The continuous queries and pipes that read or write some series. Each tuple is sorted by name."""
 
     readers: tuple[ContinuousQuery, ...]
     """The queries that read the series themselves."""
     followers: tuple[ContinuousQuery, ...]
-    """The readers, and the queries of all further tiers, which read their results."""
+    """The readers, and all queries that read their results, directly or through other queries."""
     writers: tuple[ContinuousQuery, ...]
-    """The queries whose results the series are."""
+    """The queries that write their results to the series."""
     senders: tuple[Pipe, ...]
     """The pipes that send the series themselves."""
     following_pipes: tuple[Pipe, ...]
     """The senders, and the pipes that send the results of a follower."""
     receivers: tuple[IncomingPipe, ...]
-    """The pipes that write the series here, at their centre."""
+    """The incoming pipes that write the series into this cluster."""
 
 
 def dependants_of(state: MetaState, patterns: Sequence[str]) -> Dependants:
-    """The patterns are those of the current dialect. Only names are compared, so no series is listed."""
+    """Return the continuous queries and pipes that read or write series which match `patterns`.
+
+    The patterns are those of the current dialect. Only names are compared, so no series is listed.
+    """
     queries = state.continuous_queries
     pipes = state.pipes
     readers = tuple(query for query in queries.queries if overlap(query.reads, patterns))

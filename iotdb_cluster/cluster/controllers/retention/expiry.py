@@ -37,23 +37,23 @@ from iotdb_cluster.types.ttl_rules import expired_for
 log = structlog.get_logger()
 
 STARTING_CHECK_MS = 1_000
-"""A node that does not know the times to live yet looks again so soon, not after a whole interval."""
+"""The interval between checks while the node does not know the TTLs yet, in place of the regular interval."""
 
 
 def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:
-    """The last expired time. The minimum time if points never expire."""
+    """Return the last timestamp that has expired under a TTL, or `LEAST_TIME` if points never expire."""
     if ttl_ms == FOR_EVER:
         return LEAST_TIME
     return max(LEAST_TIME, precision.from_ns(wall_ns) - ttl_ms * precision.per_ms - 1)
 
 
 def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
-    """The last expired time of each device or pattern with a time to live."""
+    """Return the last expired timestamp for each device or pattern that has a TTL."""
     return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
 
 
 def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
-    """The same times for the devices of one database, by rules that lie in it."""
+    """Return the last expired timestamps for one database, keyed by the devices and patterns within it."""
     rules = {database, database + BELOW, *(rule for rule in expiry if is_prefix(database, rule))}
     return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
 
@@ -68,7 +68,7 @@ def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> E
 
 
 def has_ttl(state: MetaState, database: str) -> bool:
-    """True if some devices of the database have a time to live that ends."""
+    """Return True if some devices of the database have a finite TTL."""
     return bool(state.ttls) and max(expiry_in(database, expiry_of(state, 0)).values()) != LEAST_TIME
 
 
@@ -86,7 +86,7 @@ def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) ->
 
 
 def needs_guard(state: MetaState, database: str) -> bool:
-    """True if the meta log decides how far a database expires, or is about to."""
+    """Return True if the meta log limits a database's expiry, or is about to, because queries or pipes read it."""
     is_read = state.continuous_queries.guard_of(database) is not None or state.is_read(database)
     return is_read and supports(state.format, Feature.WAITING_EXPIRY)
 
@@ -102,7 +102,7 @@ def is_disk_low(context: Context) -> bool:
 
 
 class ExpiryController:
-    """`run_retention` drives `run`."""
+    """Proposes the deletion of expired points in the data groups that this node leads. `run_retention` drives it."""
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
         self._context = context
@@ -116,7 +116,7 @@ class ExpiryController:
         return max(0, self._look_at_ms - self._context.clock.now_ms())
 
     async def run(self) -> None:
-        """Propose what has expired, at most once in `ttl_check_interval_ms`."""
+        """Propose the deletion of expired points, at most once per `ttl_check_interval_ms`."""
         if self.due_in_ms > 0:
             return
         context, cluster = self._context, self._cluster
@@ -138,7 +138,10 @@ class ExpiryController:
         context.runtime.call_soon(lambda: self._expire(time_ns))
 
     def _expire(self, time_ns: int) -> None:
-        """Expire by a time of day; 0 only removes limits that are no longer valid."""
+        """Propose expiry as of the wall-clock time `time_ns` in each group that this node leads.
+
+        A time of 0 only removes limits that are no longer valid.
+        """
         meta = self._cluster.member
         if meta is None or not meta.is_up_to_date or (meta.state.ttls and not time_ns):
             return

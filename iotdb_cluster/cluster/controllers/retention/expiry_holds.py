@@ -1,4 +1,14 @@
-"""Decides how far a database may expire while continuous queries or pipes have yet to read its points."""
+"""Decides how far a database may expire while continuous queries or pipes have yet to read its points.
+
+A TTL must not delete points before a continuous query has computed its results from them, or before a pipe has sent
+them. So such a database is *guarded*: its data groups delete only as far as an entry of the meta log allows. A *hold*
+keeps the points of some devices from some time on. Devices are named by *rules*, which are paths or patterns as in a
+TTL.
+
+For example, the TTL has expired all points up to 10:00, but a query has yet to compute the window from 08:00. Then only
+the points before 08:00 may be deleted. If the wait exceeds its limit, or the disk runs low, the points expire anyway,
+and the entry records the loss.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -17,25 +27,28 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for, includes
 
 _ROUNDS_COUNTED = 3
-"""If two rounds are more than so many intervals apart, the cluster was down for the rest of that time."""
+"""A gap between two rounds counts as waiting for up to this many intervals. The rest counts as downtime."""
 _LEAST_INTERVAL_MS = 1_000
-"""The thread that runs the rounds does not look more often, whatever `ttl_check_interval_ms` is."""
+"""The shortest interval between two rounds, whatever `ttl_check_interval_ms` is."""
 
 
 class _Hold(NamedTuple):
-    """A query has yet to read the points of some devices."""
+    """The points of some devices that must not expire, because a continuous query has yet to read them."""
 
     query: ContinuousQuery
     rules: Sequence[str]
-    """The devices, as rules within the database."""
+    """The held devices, as paths or patterns within the database."""
     needed_from: int
     """If a point from this time on expires, a result is lost."""
     held_from: int
-    """It may be earlier, to keep the readings that `increase` bridges from. Their end is no loss by itself."""
+    """The time from which points are held. It may precede `needed_from`, to keep the readings that `increase` needs.
+
+    The expiry of these earlier readings is no loss by itself.
+    """
 
 
 class ExpiryHolds:
-    """The expiry of one guarded database, by one state of the meta group and one time.
+    """Computes how far one guarded database may expire, for one state of the meta group and one point in time.
 
     A query holds the points of the devices that it reads, from its first pending window on. If some of its results wait
     for room, it also holds their devices, from the first such result on. A pipe holds the points of all devices, from
@@ -66,9 +79,9 @@ class ExpiryHolds:
 
     @property
     def must_know_until(self) -> int:
-        """The meta group must know all changes up to this time, or else they could be deleted unread.
+        """The time up to which the meta group must know all changes, so that no point is deleted unread.
 
-        That is the end of the last window that the deletion reaches, and of the lines that begin in it.
+        That is the end of the last window that the deletion reaches, and of the interpolated lines that begin in it.
         """
         allowed = self._allowed(self._holds, None)
         ends = list(allowed.values()) if self._pipes else [LEAST_TIME]
@@ -79,14 +92,14 @@ class ExpiryHolds:
         return max(ends)
 
     def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
-        """The shortest time to live of the devices that a query reads, in the unit of times. None if they have none."""
+        """Return the shortest TTL of the devices that a query reads, in the unit of timestamps, or None."""
         expired = _latest_of(self._rules[query.name], self._by_ttl)
         return None if expired == LEAST_TIME else self._now - expired - 1
 
     def step(
         self, *, knows_changes: bool, max_wait_s: int, interval_ms: int, is_disk_low: bool = False
     ) -> ExpiryAllowed:
-        """The entry that allows as much as possible. Rounds are due once in `interval_ms`.
+        """Return the meta log entry that lets as many points expire as possible. Rounds are `interval_ms` apart.
 
         No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran.
         That limit is for queries. A station may be cut off for months, so only a low disk ends the wait for a pipe.
@@ -113,7 +126,7 @@ class ExpiryHolds:
         return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard, pipe_wait)
 
     def first_step(self) -> ExpiryAllowed:
-        """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
+        """Return the entry that begins to guard the database. It records how far the TTL has expired points so far."""
         guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
         return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
 
@@ -127,7 +140,7 @@ class ExpiryHolds:
             yield _Hold(query, rules, needed_from, needed_from)
 
     def _hold_of_all_times(self, query: ContinuousQuery) -> _Hold:
-        """Changes that are not reported yet may be at any time."""
+        """Return a hold on all points that a query reads, because unreported changes may have any timestamp."""
         return _Hold(query, self._rules[query.name], LEAST_TIME + 1, LEAST_TIME + 1)
 
     def _losses(self, holds: Sequence[_Hold], allowed: Mapping[str, int]) -> Iterator[Loss]:
@@ -140,7 +153,10 @@ class ExpiryHolds:
                 yield Loss(query.name, LossCause.EXPIRED_UNREAD, detail, needed_from, reached)
 
     def _pause(self, holds: Sequence[_Hold], interval_ms: int) -> WaitPause:
-        """The pause of the wait, after this round. No query could read the points while the cluster was down."""
+        """Return how much of the wait, after this round, does not count because the cluster was down.
+
+        No query could read the points during that time.
+        """
         if not supports(self._state.format, Feature.EXPIRY_PAUSES):
             return WaitPause()
         last_round, length = self._guard.pause
@@ -156,7 +172,7 @@ class ExpiryHolds:
         return [hold for hold in holds if hold.held_from <= _latest_of(hold.rules, self._by_ttl)]
 
     def _allowed(self, holds: Sequence[_Hold], max_wait: int | None) -> dict[str, int]:
-        """The last time that may be deleted, by device or pattern."""
+        """Return the last timestamp that may be deleted, by device or pattern."""
         limits = [(rule, hold.held_from - 1) for hold in self._holders(holds) for rule in hold.rules]
         allowed: dict[str, int] = {}
         for rule in {*self._by_ttl, *(rule for rule, _ in limits)}:
@@ -168,7 +184,7 @@ class ExpiryHolds:
     def _until_unsent(
         self, allowed: Mapping[str, int], pipes: Sequence[Pipe], *, knows_changes: bool = True
     ) -> dict[str, int]:
-        """Allow nothing more from the first time on that a pipe has yet to send."""
+        """Lower the `allowed` expiry times, so that they stay before the first point that a pipe has yet to send."""
         before = dict(self._guard.allowed)
         rules = {*allowed, *before, *(device for pipe in pipes for device in pipe.held_devices)}
         held = {rule: expired_for(rule, allowed) for rule in rules}
@@ -185,7 +201,7 @@ class ExpiryHolds:
         return held
 
     def _seen(self, cuts: Mapping[str, int]) -> tuple[SeenQuery, ...]:
-        """The queries on whose progress the step relies."""
+        """Return the progress of the queries on which this expiry step relies."""
         queries = self._state.continuous_queries
         upstream = {other.name: other for query in self._readers for other in queries.upstream_of(query)}
         involved = {query.name: query for query in self._readers} | upstream
@@ -201,7 +217,7 @@ class ExpiryHolds:
 
 
 def _rules_read_by(query: ContinuousQuery, database: str) -> Iterator[str]:
-    """Rules within a database that include all devices whose series the query may read there."""
+    """Yield paths and patterns that cover all devices of a database whose series the query may read."""
     for nodes in map(nodes_of, query.reads):
         # The path ends before the first wildcard, and at the latest before the measurement.
         fixed = next((at for at, node in enumerate(nodes) if is_wildcard(node)), len(nodes))
@@ -224,6 +240,6 @@ def _rules_within(rules: Sequence[str], database: str) -> list[str]:
 
 
 def _latest_of(rules: Sequence[str], times: Mapping[str, int]) -> int:
-    """The latest of the times of the devices of some rules."""
+    """Return the latest time in `times` that applies to any device which `rules` cover."""
     within = [time for other, time in times.items() if any(includes(rule, other) for rule in rules)]
     return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in rules)])

@@ -15,11 +15,14 @@ from iotdb_cluster.errors import RequestError
 log = structlog.get_logger()
 
 EARLY_MS = 3_000
-"""A round that cannot wait for the regular check is repeated at most so often."""
+"""The shortest interval between two rounds of a database when they cannot wait for the regular check."""
 
 
 class ExpiryRounds:
-    """`expire` runs one round for a database (`requests/continuous/guarded_expiry.py`)."""
+    """Schedules the rounds of expiry for the databases that continuous queries or pipes read.
+
+    `expire` runs one round for one database (`requests/continuous/guarded_expiry.py`).
+    """
 
     def __init__(
         self, context: Context, cluster: ClusterView, expire: Callable[[str, Deadline], Awaitable[None]]
@@ -33,7 +36,10 @@ class ExpiryRounds:
         self._last_ms: dict[str, int] = {}
 
     async def run_due(self, time_ns: int, after_round: Callable[[], Awaitable[None]]) -> None:
-        """`time_ns` is an estimate. It only chooses the moment, and a round asks the nodes for the time."""
+        """Run a round of expiry for each guarded database that is due.
+
+        `time_ns` is an estimate that only helps to choose the moment. A round itself asks the nodes for the time.
+        """
         state, now_ms = self._cluster.state, self._context.clock.now_ms()
         queries = state.continuous_queries
         if not (queries.guarded or ((queries.queries or state.pipes.outgoing) and state.ttls)):

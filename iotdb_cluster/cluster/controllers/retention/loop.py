@@ -19,7 +19,7 @@ async def run_retention(
     expiry: ExpiryController,
     end: Pending[None],
 ) -> None:
-    """Run the controllers when they are due. Returns soon after `end`.
+    """Run the time keeper, continuous queries and expiry whenever they are due, until `end` is done.
 
     `queries` also expires the databases that continuous queries read, and `expiry` all others. A step of a query or a
     round of expiry may wait until its timeout, so the other two also run between them.

@@ -1,4 +1,4 @@
-"""Which windows of a continuous query are still to be computed, also because the queries before it are not done."""
+"""Finds the windows that a continuous query has yet to compute, including those that await upstream queries."""
 
 from datetime import tzinfo
 from functools import lru_cache
@@ -39,7 +39,7 @@ def _zone_of(time_zone: str, rules: RecordedRules | None) -> tzinfo:
 
 
 def first_changed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
-    """The start of the first window whose result a point may change that comes from the start of this one on."""
+    """Return the start of the first window whose result can be changed by a point in `window` or later."""
     start = schedule.start_of(window)
     if not query.reach.line_gap:
         return start
@@ -47,12 +47,12 @@ def first_changed(query: ContinuousQuery, schedule: Schedule, window: int) -> in
 
 
 def first_needed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
-    """The time of the first point that a query may need, while its windows from this one on are pending."""
+    """Return the timestamp of the first point that a query may need if `window` is its first pending window."""
     return max(ALL_TIMES.first + 1, first_changed(query, schedule, window) - query.reach.max_gap)
 
 
 class PendingWindows:
-    """Answers for one state of the meta group, at the time `now`."""
+    """Tells how far the continuous queries have got and how much they lag, for one meta state at the time `now`."""
 
     def __init__(self, queries: ContinuousQueries, precision: Precision, now: int) -> None:
         self._queries = queries
@@ -64,11 +64,11 @@ class PendingWindows:
         return statement_of(query, self._precision).schedule
 
     def needed_from(self, query: ContinuousQuery) -> int:
-        """The time from which on the query still needs the points of its sources."""
+        """Return the timestamp from which the query still needs the points of its sources."""
         return first_needed(query, self.schedule_of(query), self._first_window(query, only_due=False))
 
     def needed_by_waiting_from(self, query: ContinuousQuery) -> int:
-        """As `needed_from`, for the sources whose results wait for room."""
+        """Like `needed_from`, but for the sources whose results the limit on series has refused."""
         schedule = self.schedule_of(query)
         return first_needed(query, schedule, schedule.window_at(query.waiting_from))
 
@@ -113,7 +113,10 @@ class PendingWindows:
         return self._seconds_since(max(query.created, taken_at, schedule.due_at(window)))
 
     def _first_window(self, query: ContinuousQuery, *, only_due: bool) -> int:
-        """With `only_due`, deferred windows do not count, and a query before this one counts only if it is behind."""
+        """Return the number of the query's first pending window, taking its upstream queries into account.
+
+        With `only_due`, deferred windows do not count, and a query before this one counts only if it is behind.
+        """
         key = query.name, only_due
         if key not in self._firsts:
             first = query.first_pending if only_due else min(query.first_pending, query.deferred_from)

@@ -11,7 +11,7 @@ from iotdb_cluster.types.status.report import PipeReport
 
 
 def holds_expiry(state: MetaState, pipe: Pipe, time_ns: int) -> bool:
-    """True if expired points wait for the pipe, at this agreed time."""
+    """Return True if expired points are kept because the pipe has yet to send them, at the agreed time `time_ns`."""
     database = pipe.options.database
     guarded_ns = time_ns - state.expiry_delay_ns
     return has_ttl(state, database) and pipe.name in ExpiryHolds(state, database, guarded_ns).holding_pipes
@@ -53,7 +53,10 @@ def pipe_reports(state: MetaState, time_ns: int) -> tuple[PipeReport, ...]:
 
 
 def old_senders(state: MetaState, old_steps: Mapping[str, int]) -> tuple[str, ...]:
-    """A step of an upgraded sender ends the warning, through whichever node it comes."""
+    """Return the names of the pipes with deletes whose last step came from a sender of an old release.
+
+    A step of an upgraded sender ends the warning, through whichever node it comes.
+    """
     with_deletes = (pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes)
     return tuple(pipe.name for pipe in with_deletes if old_steps.get(pipe.name) == pipe.stepped_at_ms)
 

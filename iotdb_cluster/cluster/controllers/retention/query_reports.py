@@ -39,7 +39,10 @@ def is_stopped(state: MetaState, query: ContinuousQuery) -> bool:
 
 
 def error_of(state: MetaState, query: ContinuousQuery) -> str:
-    """The last error. A query without a creator has one at once, not only when its next window is due."""
+    """Return the present error of a query, or an empty string.
+
+    A query whose creator was dropped has an error at once, not only when its next window is due.
+    """
     if is_stopped(state, query):
         has_namesake = state.accounts.user(query.user) is not None
         fate = "is not the present user of that name" if has_namesake else "was dropped"
@@ -55,7 +58,7 @@ def reason_of(loss: Loss) -> str:
 
 
 def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
-    """A report for each query, and for each dropped one whose losses are not cleared."""
+    """Return a report for each query, and for each dropped query whose losses have not been cleared."""
     queries, now = state.continuous_queries, state.precision.from_ns(time_ns)
     guarded_now = state.precision.from_ns(time_ns - state.expiry_delay_ns)
     pending, reports = PendingWindows(queries, state.precision, now), []

@@ -17,12 +17,18 @@ from iotdb_cluster.zone_rules import rules_version, zone_of_format_7
 
 
 def has_older_rules(query: ContinuousQuery) -> bool:
-    """True if this node has newer rules than the query. So a leader with old rules never undoes an update."""
+    """Return True if this node has newer time zone rules than those that the query has recorded.
+
+    So a leader with old rules never undoes an update.
+    """
     return has_rules(query.time_zone) and (query.rules is None or query.rules.version < rules_version())
 
 
 def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) -> ZoneRulesAdopted:
-    """The step that gives a query this node's rules. It also lists the times at which the old ones were wrong."""
+    """Return the step that gives a query this node's time zone rules.
+
+    The step also lists the time ranges in which the old rules were wrong.
+    """
     # Windows that were computed while the clock was ahead keep their times, too.
     computed = [span.first for span in query.backlog.taken if span.last == ALL_TIMES.last and not span.deleted]
     since_s = max([now, *computed]) // precision.per_second + 1

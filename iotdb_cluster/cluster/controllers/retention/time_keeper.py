@@ -19,7 +19,10 @@ from iotdb_cluster.types.precision import LEAST_TIME
 log = structlog.get_logger()
 
 REPLAY_WAIT_MS = 60_000
-"""A data group without a majority must not hold up the expiry of the others for longer."""
+"""The longest wait for the data groups to replay their logs before the first time base is taken.
+
+A data group without a majority must not delay the expiry of the others for longer.
+"""
 
 
 class TimeKeeper:
@@ -37,19 +40,22 @@ class TimeKeeper:
         self._steps = StepWatch(context.clock)
         self._due_at_ms = context.clock.now_ms()
         self._has_stored = False
-        """Whether the last reading was for the meta log."""
+        """Whether the last reading of the clocks was meant to be recorded in the meta log."""
         self._replay_deadline: Deadline | None = None
         self._log_ends: dict[GroupId, LogIndex] = {}
-        """Where the log of each data group ended when the first base was needed."""
+        """The last log index of each data group at the moment when the first time base was needed."""
 
     @property
     def is_ready(self) -> bool:
-        """False while points could expire by a reading of the clock that nothing has checked."""
+        """True once expiry may run: a time base exists against which to check the clock, or there is no TTL."""
         meta = self._cluster.member
         return self._cluster.time_base is not None or (meta is not None and meta.is_up_to_date and not meta.state.ttls)
 
     async def run(self) -> None:
-        """Read the clocks if that is due. Until the meta log has a base, each node with a TTL keeps one in memory."""
+        """Read the clocks if that is due, and update the time base.
+
+        Until the meta log has a time base, each node that knows of a TTL keeps one in memory.
+        """
         meta = self._cluster.member
         if meta is None or not meta.is_up_to_date:
             return
@@ -71,7 +77,10 @@ class TimeKeeper:
             self._due_at_ms = now_ms + RECORD_INTERVAL_MS
 
     def _awaits_replay(self, now_ms: int) -> bool:
-        """The first base needs the last expiry of the data groups, which may be only in their logs."""
+        """Return True while the first time base must wait for the data groups to replay their logs.
+
+        It needs the last expiry of the data groups, which may be only in their logs.
+        """
         if self.is_ready:
             return False
         if self._replay_deadline is None:
@@ -96,10 +105,11 @@ class TimeKeeper:
         _log_step(known.base, base)
 
     def _last_expiry_ms(self, clock_ms: int) -> int:
-        """When points have last expired on this node. It is the first base after an upgrade.
+        """Return the wall-clock time at which points last expired on this node.
 
-        A database gets no entry of expiry while it has nothing to delete. So only those count of which this reading
-        would delete points. If there are none, the reading is trusted.
+        This is the first time base after an upgrade. A database gets no expiry entry while it has nothing to delete. So
+        only the databases count in which the reading `clock_ms` would delete points. If there are none, the reading is
+        trusted.
         """
         state = self._cluster.state
         expiry = expiry_of(state, clock_ms * 1_000_000)

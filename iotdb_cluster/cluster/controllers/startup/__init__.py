@@ -1,1 +1,1 @@
-"""How a node comes to have its groups: at the bootstrap, by joining, or from its directory."""
+"""Controllers that give a node its groups: at the bootstrap, when it joins, or from its data directory."""

@@ -25,7 +25,7 @@ ASK_MS = 250
 
 
 class ClusterExists(StartRefused):
-    """A node with an empty directory must not bootstrap a cluster. It could join one."""
+    """Refuses to bootstrap a cluster from an empty directory, because the node should join an existing cluster."""
 
 
 class Bootstrapper:
@@ -46,7 +46,7 @@ class Bootstrapper:
         self._built: frozenset[Node] = frozenset()
 
     async def run(self, end: Pending[None]) -> None:
-        """Return when the cluster is bootstrapped, or after `end`.
+        """Ask the seed nodes in rounds until the cluster is bootstrapped, or until `end` is done.
 
         Raises `StartRefused` if this node has no place in the cluster.
         """
@@ -69,9 +69,9 @@ class Bootstrapper:
             await pause(Deadline.after(self._context.clock, ASK_MS), end)
 
     async def _may_bootstrap(self, listening: Deadline) -> bool:
-        """False while this node listens for members of an earlier cluster.
+        """Return True once this node has listened long enough for members of an earlier cluster without hearing one.
 
-        Raises `StartRefused` if it hears one, or if its secrets do not suit a new cluster.
+        Raises `StartRefused` if it hears such a member, or if its secrets do not suit a new cluster.
         """
         if self._cluster.member is not None:
             return True  # the bootstrap has begun, and the other seed nodes may have completed it
@@ -127,7 +127,9 @@ class Bootstrapper:
             self._context.runtime.call_soon(lambda: self._node.bootstrap_cluster(nodes))
 
     def _take_places(self) -> bool:
-        """Take the place on the ring that suits the zones of all seed nodes. True once each of them has its place.
+        """Choose an identifier whose place on the ring suits the zones of all seed nodes.
+
+        Returns True once every seed node has such a place.
 
         No node bootstraps before that, so none relies on an identifier that will change. A node of an earlier release
         would not wait. With such a node, and after the bootstrap, all identifiers stay as they are.

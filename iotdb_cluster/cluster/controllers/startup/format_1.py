@@ -23,9 +23,10 @@ _SCHEMA_BYTES = frozenset(kind.to_bytes() for kind in _SCHEMA_PLANS)
 
 
 def read_manifests(disk: Disk) -> dict[str, Manifest]:
-    """The manifests by their directories. Raises `ReleaseTooOld` if one, or the meta snapshot, has a later format.
+    """Return the manifests of all data groups, by directory.
 
-    They may lack their files. Damaged ones are left out. They are reported or repaired when their group is opened.
+    Raises `ReleaseTooOld` if a manifest or the meta snapshot has a later format. The returned manifests may lack their
+    lists of files. Damaged manifests are left out; they are reported or repaired when their group is opened.
     """
     with suppress(Corruption):
         stored_image(MetaSnapshotFile(disk))
@@ -60,7 +61,7 @@ def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, Recov
 
 
 def _named_paths(manifest: Manifest, log: RecoveredGroup) -> Iterator[tuple[PlanKind, str]]:
-    """The databases and series of a group that format 1 may have named, and the patterns that its log deletes."""
+    """Yield the database and series paths that a group may have in format 1, and the patterns that its log deletes."""
     if manifest.version != MANIFEST_VERSION:
         for group in manifest.databases:
             yield PlanKind.SET_STORAGE_GROUP, group.path
@@ -73,7 +74,7 @@ def _named_paths(manifest: Manifest, log: RecoveredGroup) -> Iterator[tuple[Plan
 
 
 def _conflicts(paths: Mapping[PlanKind, Iterable[str]]) -> Iterator[str]:
-    """Describe each name whose stored form would lose points or mix them with others."""
+    """Describe each format 1 name whose conversion would lose points, or mix them with those of another series."""
     for database in sorted(paths[PlanKind.SET_STORAGE_GROUP]):
         if respelled(database) != database:
             # Its name decides which nodes have it.

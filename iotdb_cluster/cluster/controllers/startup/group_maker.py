@@ -62,7 +62,7 @@ def store_directory(header: NodeId) -> str:
 
 
 def last_dropped(snapshot: EntryId) -> LogIndex:
-    """The entry that the files of a data group must cover, if its log begins after `snapshot`."""
+    """Return the index up to which a data group's files must cover its log, if the log begins after `snapshot`."""
     return 0 if snapshot == BOOTSTRAP_ID else snapshot.index
 
 
@@ -72,14 +72,14 @@ class GroupMaker:
     listener: MetaListener
     hooks: NodeHooks
     bootstrap: Callable[[], Bootstrap | None]
-    """The first nodes and settings of the cluster. None if this node does not know them."""
+    """Returns the first nodes and settings of the cluster, or None if this node does not know them."""
     store_settings: StoreSettings
     caches: NodeCaches
 
     def meta(
         self, recovered: RecoveredGroup | None, initial_members: frozenset[NodeId], *, bootstrapped: bool
     ) -> MetaGroupMember:
-        """The member of the meta group, from its log and snapshot if there are any."""
+        """Create this node's member of the meta group, from its log and snapshot if there are any."""
         file = MetaSnapshotFile(self.context.disk)
         image = stored_image(file)
         state = MetaState() if image is None else image.state
@@ -124,7 +124,10 @@ class GroupMaker:
     def recovered_data_group(
         self, header: Node, recovered: RecoveredGroup, store: GroupStore | None = None
     ) -> DataGroupMember:
-        """A data group from the disk; `store` if its directory is open already. Raises `Corruption`."""
+        """Create a data group's member from its recovered log and its files. Raises `Corruption` if they are damaged.
+
+        Pass `store` if the group's directory is already open.
+        """
         return self._data_member(
             header, log_of(recovered), recovered.hard_state, recovered.mark, store, recovered.commit_index
         )
@@ -143,10 +146,11 @@ class GroupMaker:
         return replace(self.store_settings, precision=bootstrap.precision)
 
     def clear_stores(self, manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> None:
-        """Remove what unfinished jobs have left, before the log is opened. A flush may have used up the ballast.
+        """Remove the files that unfinished jobs have left in the stores, before the log is opened.
 
-        Opening a store does that, once it has found the store whole. A damaged one keeps all of its files, and is
-        reported when its group is opened. A store of format 1 is left out, because opening would convert it.
+        This frees disk space, which matters because a flush may have used up the ballast. Opening a store removes these
+        files once it has found the store intact. A damaged store keeps all of its files, and is reported when its group
+        is opened. A store of format 1 is skipped, because opening would convert it.
         """
         for group, log in sorted(logs.items()):
             directory = store_directory(NodeId(group))
@@ -192,7 +196,10 @@ class GroupMaker:
         return DataGroupMember(self.context, header, raft, store, self.hooks, bootstrap_slots)
 
     def _drop_covered_installs(self, group: GroupId, log: RaftLog, covered: EntryId) -> None:
-        """Shorten the log past the installs whose files may be gone: after a repair, or a crash right after a flush."""
+        """Compact the log past the last install entry that the store already covers.
+
+        The files of such an install may be gone after a repair, or after a crash right after a flush.
+        """
         if covered.index < log.first_index:
             return
         if index := last_install(log.entries(log.first_index, covered.index)):
@@ -226,7 +233,7 @@ class GroupMaker:
 
 
 def stored_image(file: MetaSnapshotFile) -> MetaImage | None:
-    """The snapshot of the meta group, if there is one. Raises `Corruption` or `ReleaseTooOld`."""
+    """Load the snapshot of the meta group, or return None if there is none. Raises `Corruption` or `ReleaseTooOld`."""
     stored = file.load()
     try:
         return None if stored is None else decode_image(stored.data)
@@ -244,7 +251,7 @@ def log_of(recovered: RecoveredGroup) -> RaftLog:
 
 
 def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
-    """What a replica that is not open knows to be committed."""
+    """Return the committed history of a replica that is not open, from its recovered log."""
     index = max(recovered.commit_index, recovered.snapshot.index)
     return CommittedHistory(history_up_to(log_of(recovered).history, index), index)
 
@@ -263,5 +270,5 @@ def bootstrap_in_log(recovered: RecoveredGroup | None) -> Bootstrap | None:
 
 
 def nodes_in_log(recovered: RecoveredGroup) -> tuple[Node, ...]:
-    """The nodes in a recovered meta log. Their entries may not be committed, but help to find peers."""
+    """Return the nodes that a recovered meta log names. The entries may be uncommitted, but help to find peers."""
     return tuple(node for entry in recovered.entries for node in nodes_named_by(entry))

@@ -1,6 +1,7 @@
-"""What a node checks before it joins a cluster of its own accord (docs/internals/life-cycle.md, "One command").
+"""Checks whether a node may join a cluster automatically (docs/internals/life-cycle.md, "One command").
 
-A volume that is not mounted looks like a new one. So nobody has decided that an empty node should join.
+A volume that is not mounted looks like a new one. So an empty directory does not prove that anybody wants the node to
+join as a new member.
 """
 
 from collections.abc import Sequence
@@ -29,7 +30,7 @@ class JoinGuard:
         self._listening = Deadline.after(context.clock, context.settings.listen_before_bootstrap_ms)
 
     async def obstacle(self, peer: Introduction, seeds: Sequence[tuple[str, int]]) -> str | None:
-        """Why this node must not join the cluster of `peer` yet; None if it may.
+        """Return the reason why this node must not join the cluster of `peer` yet, or None if it may.
 
         Raises `RequestError` if no majority confirms the members, and `StartRefused` if there are two clusters.
         """

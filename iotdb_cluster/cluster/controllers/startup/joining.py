@@ -41,10 +41,11 @@ NO_MAJORITY = (
 
 
 class Joiner:
-    """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it.
+    """Asks the seed nodes one after another to add this node, until its own copy of the meta log includes it.
 
-    The first node of a cluster is its own only seed node. Its successor asks the members that call its address instead.
-    No other node does so: its seed nodes may only be slow, and the callers may belong to another cluster.
+    The first node of a cluster has only itself as a seed node. A node that replaces it therefore asks the members that
+    call its address. No other node does so, because its seed nodes may only be slow, and the callers may belong to
+    another cluster.
     """
 
     def __init__(
@@ -67,13 +68,13 @@ class Joiner:
         self._seeds = [address for address in addresses if address != context.me.meta_address]
         self._no_cluster = refusal_of_bootstrap(context.settings) if context.settings.cluster_id else NO_CLUSTER
         self._obstacle: str | None = None
-        """What has kept the node out in this round of questions."""
+        """The reason why the node could not join in this round of requests."""
         self._is_removed = False
         self._has_found_cluster = False
         self._said: dict[tuple[str, int], str] = {}
 
     async def run(self, end: Pending[None]) -> None:
-        """Return when the node is on the ring, must ask for its takeover, or is removed. Also return after `end`.
+        """Ask to be added until the node is on the ring, must ask for its takeover, or is removed, or until `end`.
 
         Raises `StartRefused` if all seed nodes refuse it.
         """
@@ -123,7 +124,10 @@ class Joiner:
         return state.table is not None and (me in state.table.nodes or state.is_awaiting_takeover(me.identifier))
 
     async def _ask(self, ip: str, meta_port: int) -> tuple[str | None, bool]:
-        """Ask a seed node. Returns its final refusal, if any, and whether it may still add this node."""
+        """Ask one seed node to add this node.
+
+        Return its final refusal, if any, and whether it may still add the node.
+        """
         context = self._context
         try:
             peer = await context.peers.introduce(ip, meta_port, context.settings.raft_call_timeout_ms)
@@ -157,7 +161,10 @@ class Joiner:
         return None, True
 
     async def _may_join(self, peer: Introduction) -> bool:
-        """Raises `RequestError` if the seed node cannot tell."""
+        """Return True if this node may join the cluster of `peer` now, and record the obstacle otherwise.
+
+        Raises `RequestError` if the seed node cannot tell.
+        """
         if self._guard is None:
             self._obstacle = None
             return True

@@ -1,4 +1,4 @@
-"""Finds out from the other files of a node that its log has lost its end.
+"""Detects a truncated Raft log by comparing it with the node's other files.
 
 A log that was cut looks like one whose last write was torn. If the node went on with it, its meta group would not know
 databases whose only copy lies in its data files.
@@ -39,7 +39,7 @@ def check_log_end(
 
 
 def _covered_entries(disk: Disk, manifests: Mapping[str, Manifest]) -> dict[str, tuple[LogIndex, Membership]]:
-    """The last entry in each store and in the meta snapshot, with the membership at that entry."""
+    """Return the last log index that each store and the meta snapshot cover, with the membership at that index."""
     covered = {
         directory: (manifest.covered.index, Membership.decode(manifest.context)[0])
         for directory, manifest in manifests.items()

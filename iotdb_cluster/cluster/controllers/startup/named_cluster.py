@@ -9,7 +9,7 @@ from iotdb_cluster.settings import Settings
 
 
 def is_other_cluster(settings: Settings, cluster_id: bytes | None) -> bool:
-    """False for a node that knows no cluster, and without the setting."""
+    """Return True if `cluster_id` differs from the setting of that name. It is False if either of them is unset."""
     return bool(settings.cluster_id) and cluster_id is not None and cluster_id.hex() != settings.cluster_id
 
 
