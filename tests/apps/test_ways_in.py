@@ -139,8 +139,8 @@ CASES = {
         warned(r"of (2 of 3 rows|1 of 1 row) do not exist.*time_zone='\+01:00'", SPRING_SHIFTED),
         {
             NO_LOCAL_TIMES: CANNOT_SAY,
-            "insert_statement import_csv": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
-            "mqtt": warned(r"do(es)? not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
+            "insert_statement": specified("a skipped time keeps the earlier offset", SPRING_SHIFTED),
+            "mqtt import_csv": warned(r"do(es)? not exist.*--time-zone=\+01:00", SPRING_SHIFTED),
         },
     ),
     "an autumn night": Case(
@@ -202,9 +202,10 @@ CASES = {
         at_steps(1e300),
         refused("FLOAT"),
         {
-            "insert_row insert_rows dbapi insert_statement import_csv": specified(
+            "insert_row insert_rows dbapi insert_statement": specified(
                 "values travel as text, and such a text is an infinite FLOAT, as in IoTDB", at_steps(math.inf)
             ),
+            "import_csv": warned("more digits than .* can store", at_steps(math.inf)),
             "mqtt": warned("v__number takes values of", []),
         },
         "FLOAT",

@@ -20,6 +20,7 @@ from iotdb_cluster.apps.import_export.importer.series_types import type_for, uni
 from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import ImportProfile
 from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
+from iotdb_cluster.client.tables.local_times import offset_before_gap
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
@@ -55,6 +56,12 @@ def summarise(survey: ImportProfile) -> Layout:
         )
     layout.lines = with_excluded(reader.fates, layout.emptied_lines)
     layout.account = account_of(layout.lines, reader.table.unit, "to store")
+    if (skipped := reader.times.hours.first_skipped) is not None:
+        winter = offset_before_gap(skipped // reader.precision.per_second, reader.times.zone)
+        layout.notes.append(
+            "some local times do not exist, because the clocks skip them. They are stored after the change, such as at "
+            f"{reader.format_time(skipped)}. If the logger has no summer time, pass --time-zone={winter}"
+        )
     if reader.times.hours.is_guessed:
         earlier = "second" if reader.times.hours.is_descending else "first"
         layout.notes.append(
