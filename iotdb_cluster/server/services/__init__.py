@@ -1,1 +1,1 @@
-"""Converts Thrift calls to requests with plain values, and results to answers."""
+"""The Thrift services: they convert calls to requests with plain values, and results to responses."""

@@ -1,7 +1,7 @@
-"""The calls of `iotdb-cluster backup`, `restore`, `publish` and `resolve`.
+"""Handles the calls of `iotdb-cluster backup`, `restore`, `publish` and `resolve`.
 
-The privilege BACKUP allows those that read. Only the main account may restore, or choose a side.
-The called node passes them on to the members of the data groups, so the command needs only one client port.
+The privilege BACKUP allows the calls that read. Only the main account may restore, or choose between replicas that
+differ. The called node passes the calls on to the members of the data groups, so a command needs only one client port.
 """
 
 from collections.abc import Sequence
@@ -73,7 +73,9 @@ class BackupService:
         self._context = parts.node.context
 
     def _admitted(self, session: Session, *, restores: bool = False) -> Deadline:
-        """The deadline of a call; raises `NotPermitted`."""
+        """Check that the user may make backups, or with `restores` may restore them, and return the deadline of the
+        call.
+        """
         permissions = Permissions(self._node, session)
         if restores:
             permissions.require_all()
@@ -82,7 +84,7 @@ class BackupService:
         return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
 
     async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
-        """The state of the meta group, with everything that was acknowledged before this call."""
+        """Return the state of the meta group for a backup, with everything that was acknowledged before this call."""
         cluster, deadline = self._node.cluster, self._admitted(session)
         await cluster.catch_up(deadline)
         # Between two turns, the indexes belong to the state.
@@ -104,10 +106,11 @@ class BackupService:
         is_paged: bool | None,
         session: Session,
     ) -> structs.OfferAnswer:
-        """Let a member of a bucket's group flush everything that was acknowledged, and offer its files.
+        """Make one replica of a database's bucket flush all acknowledged writes, and return the files that it offers.
 
-        Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
-        A negative number names a member to ask last. With `is_paged`, the offer may leave its files to `list_periods`.
+        Each replica has different files. The `preferred` node is asked first, because an earlier backup already has
+        most of its files. A negated identifier names a node to ask last. With `is_paged`, the offer may leave the list
+        of its files to `list_periods`.
         """
         with audited("CopyDatabase", database, session.user, session.login.address):
             deadline, me = self._admitted(session), self._context.me.identifier
@@ -149,14 +152,14 @@ class BackupService:
         return await member.offers.offer_store(index, deadline, is_paged=is_paged)
 
     async def list_periods(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
-        """A page of the periods that a node has offered."""
+        """Return one page of the list of data files, grouped into periods, that a node has offered."""
         self._admitted(session)
         if identifier == self._context.me.identifier:
             return self._parts.offered_files.list_periods(request)
         return await self._context.peers.list_periods(self._offering_node(identifier), request)
 
     async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
-        """A part of a file that a node has offered."""
+        """Return a chunk of a file that the node with this identifier has offered, from `offset` on."""
         context, deadline = self._context, self._admitted(session)
         if identifier == context.me.identifier:
             return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
@@ -165,7 +168,10 @@ class BackupService:
         return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
 
     async def relay_dispute(self, session_id: int, identifier: int, request: bytes, session: Session) -> bytes:
-        """Pass a request of `iotdb-cluster resolve` on to a node. Values and choices go into the audit log."""
+        """Pass a request of `iotdb-cluster resolve` on to a node.
+
+        Requests that show values or choose a replica are audited.
+        """
         asked = decode_message(DisputeRequest, request)
         deadline = self._admitted(session, restores=asked.action in (Action.COMPARE, Action.TAKE))
         self._node.cluster.ready_state().require(Feature.DISPUTE_VERDICTS)
@@ -188,7 +194,10 @@ class BackupService:
         return node
 
     async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
-        """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""
+        """Write a step of a backup or restore to the meta log. Each step may be repeated.
+
+        When a restore begins, `limit` is the most data groups over which the database is spread.
+        """
         step: _Step
         if body.startswith((RULES_ADDED, RANGES_CHANGED)):
             step = cast(_Step, read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body))
@@ -203,7 +212,11 @@ class BackupService:
             await self._enter(step, limit, deadline)
 
     async def _report_before(self, step: IncompleteRangesChanged, deadline: Deadline) -> None:
-        """A refill mends only the lost files that are recorded. An earlier DELETE must not mend a new range."""
+        """Bring the meta log up to date with lost files and earlier DELETEs, before a merge changes the incomplete
+        ranges.
+
+        A refill only resolves the lost files that are recorded, and an earlier DELETE must not resolve a new range.
+        """
         database = step.change.database
         context = QueryContext(0, self._context.clock, self._context.settings, CONSISTENCY_STRONG)
         if step.change.refilled:
@@ -246,7 +259,7 @@ class BackupService:
         await self._node.group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
 
     async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
-        """Write series and points to a database that is being restored from `source`. It may be repeated."""
+        """Write series and points to a database that is being restored from `source`. The call may be repeated."""
         deadline = self._admitted(session, restores=True)
         await self._node.cluster.catch_up(deadline)
         kinds, databases = zip(*map(target_of, plans), strict=True) if plans else ((), ())
@@ -273,7 +286,9 @@ class BackupService:
         is_dry_run: bool,
         session: Session,
     ) -> list[str]:
-        """Create a database and series in it, if they are missing. A dry run only checks the user and the format.
+        """Create a database and its series for the merge of a backup, as far as they are missing.
+
+        A dry run only checks the request, the user and the cluster's format.
 
         Series whose path is taken are left out. Returns those that are created without their alias.
         """

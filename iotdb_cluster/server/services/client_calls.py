@@ -24,13 +24,17 @@ def stored(given: Sequence[str]) -> tuple[str, ...]:
 
 class ClientCalls(Generic[Status]):
     def __init__(self, clients: Clients, success: Status, done: Status, saying: Callable[..., Status]) -> None:
-        """`done` answers a change of data, and `success` all other calls. `saying` is success with a `message`."""
+        """Set up the handlers with the statuses of one interface.
+
+        `done` is the status after a change, and `success` that of other calls. `saying` builds a success with a
+        `message`.
+        """
         self.sessions = clients.sessions
         self._clients, self._node, self._statements = clients, clients.node, clients.statements
         self._success, self._done, self._saying = success, done, saying
 
     def recording_refusals(self, handler: RowHandler) -> RowHandler:
-        """A handler that writes rows as this one does, and records its errors for SHOW REFUSED WRITES."""
+        """Wrap a handler that writes rows, so that its errors are recorded for SHOW REFUSED WRITES."""
 
         async def write(request: Any, session: Session) -> Any:
             try:
@@ -51,7 +55,7 @@ class ClientCalls(Generic[Status]):
         return self._success
 
     def request_statement_id(self, session_id: int, connection: Caller) -> int:
-        """A fresh number; the session is not checked, as in IoTDB."""
+        """Return a new statement id. As in IoTDB, the session is not checked."""
         return self.sessions.statement_id()
 
     def cancel_operation(self, request: Any, session: Session) -> Status:

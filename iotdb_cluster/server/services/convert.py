@@ -32,18 +32,21 @@ from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance, Serie
 E = TypeVar("E", bound=IntEnum)
 
 TERM_MAX = 2**62
-"""No group reaches this term. A greater one would leave no term for the next election."""
+"""The largest Raft term that is accepted.
+
+No group reaches it, and a greater one could leave none for the next election.
+"""
 
 _REFUSALS = frozenset(verdict for verdict in Verdict if verdict < 0)
 
 
 def group_of(header: structs.Node | None) -> GroupId:
-    """The group that a `header` field names by its identifier; without a header the meta group."""
+    """Return the data group that a request's `header` node names, or the meta group if there is no header."""
     return META_GROUP if header is None else GroupId(header.nodeIdentifier)
 
 
 def ordinal(kind: type[E], number: int, what: str) -> E:
-    """The member with this number; raises `MalformedInput`."""
+    """Return the enum member with this number. Raises `MalformedInput` if there is none."""
     try:
         return kind(number)
     except ValueError:
@@ -57,7 +60,7 @@ def status(code: int = StatusCode.SUCCESS_STATUS, message: str = "") -> structs.
 
 
 def status_of(outcome: Outcome) -> structs.TSStatus:
-    """The status of an outcome; 200 if the call was carried out."""
+    """Convert an outcome (an error or None) to a `TSStatus`. None gives the success code 200."""
     return status() if outcome is None else status(outcome.code, outcome.message)
 
 
@@ -65,7 +68,10 @@ def status_of(outcome: Outcome) -> structs.TSStatus:
 
 
 def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocation:
-    """The call for a message from `me`; `head` names the data group, None the meta group."""
+    """Convert a Raft message from `me` to a Thrift method name and arguments.
+
+    `head` names the data group, or is None.
+    """
     match message:
         case AppendRequest():
             entries = encode_chain(message.prev, message.entries)
@@ -92,7 +98,10 @@ def invocation(message: Message, me: Node, head: structs.Node | None) -> Invocat
 
 
 def answer(message: Message, result: Any) -> Answer:
-    """The meaning of a peer's `result`; raises `MalformedInput` for an unknown number."""
+    """Convert a peer's Thrift `result` to the Raft response to `message`.
+
+    Raises `MalformedInput` for an unknown number.
+    """
     if isinstance(message, Heartbeat):
         return _heartbeat_answer(message, result)
     if isinstance(result, bool) or not isinstance(result, int):
@@ -138,7 +147,7 @@ def _condition_struct(message: TimeoutNow) -> structs.HandOverCondition | None:
 
 
 def _verdict(number: int, own_term: int) -> tuple[Verdict, int]:
-    """The verdict and the term in an answer. Numbers without a term get that of the question."""
+    """Decode a peer's response number into a verdict and a term. A negative number has no term, and gets `own_term`."""
     if number >= 0:
         return Verdict.STALE_TERM, _term(number)
     if number not in _REFUSALS:
@@ -157,7 +166,7 @@ def _heartbeat_answer(message: Heartbeat, result: Any) -> HeartbeatAnswer:
 
 
 def _term(number: int) -> int:
-    """A term from another node; raises `MalformedInput` for one that no group can reach."""
+    """Validate and return a Raft term from another node. Raises `MalformedInput` for one that no group can reach."""
     if not 0 <= number <= TERM_MAX:
         raise MalformedInput(f"a term of {number}: 0 to {TERM_MAX} are possible")
     return number
@@ -167,7 +176,10 @@ def _term(number: int) -> int:
 
 
 def append_request(term: int, entries: Sequence[bytes]) -> AppendRequest:
-    """The message of `appendEntries` or `appendEntry`; raises `MalformedInput` if the entries are no chain."""
+    """Build the Raft message for `appendEntries` or `appendEntry`.
+
+    Raises `MalformedInput` unless the entries are consecutive.
+    """
     prev, chain = decode_chain(entries)
     return AppendRequest(_term(term), prev, chain)
 
@@ -184,7 +196,10 @@ def heartbeat_with_check(request: structs.CheckLogRequest) -> Heartbeat:
 
 
 def vote_request(request: structs.ElectionRequest, *, pre: bool = False, handover: bool = False) -> VoteRequest:
-    """In a data group `lastLog*` belong to the candidate's meta log, and `dataLogLast*` to its data log."""
+    """Convert an `ElectionRequest` to the Raft core's vote request.
+
+    In a data group, the fields `lastLog*` describe the candidate's meta log, and `dataLogLast*` its data log.
+    """
     term = _term(request.term)
     candidate = NodeId(request.elector.nodeIdentifier)
     last = EntryId(request.lastLogTerm, request.lastLogIndex)
@@ -205,12 +220,17 @@ def timeout_now(term: int, leader: structs.Node, condition: structs.HandOverCond
 
 
 def number(given: Answer) -> int:
-    """The interface's number for the answer to a vote or an append."""
+    """Encode the response to a vote or an append as the Thrift interface's number: a newer term, or a
+    verdict's code.
+    """
     return given.term if given.verdict is Verdict.STALE_TERM else int(given.verdict)
 
 
 def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | None) -> structs.HeartBeatResponse:
-    """The struct for the answer to a heartbeat. A stale leader gets the term only (docs/internals/wire/cluster.md)."""
+    """Convert the response to a heartbeat to its struct.
+
+    A stale leader gets only the term (docs/internals/wire/cluster.md).
+    """
     if given.verdict is not Verdict.AGREE:
         return structs.HeartBeatResponse(term=number(given), requirePartitionTable=False)
     last = given.last or BEFORE_FIRST

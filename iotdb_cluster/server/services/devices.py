@@ -18,7 +18,10 @@ from iotdb_cluster.types.paths import stored_nodes, stored_path
 
 
 class DeviceService:
-    """Each call is a query of its own, with the session's grants, consistency level and time limit."""
+    """Handles the calls that list and scan many devices.
+
+    Each call is a query of its own, with the session's grants, consistency level and time limit.
+    """
 
     def __init__(self, clients: Clients) -> None:
         self._node = clients.node

@@ -1,4 +1,4 @@
-"""Every method of every port: its handler, who may call it, and how it answers an error."""
+"""The table of every method of every port: its handler, who may call it, and how it reports an error."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -30,7 +30,7 @@ from iotdb_cluster.types.dialect import ClientProtocol
 ANYONE, SESSION, NODE, MIRRORED = Access
 
 _OPERATOR_METHODS = ("report", "setReplicas", "resetPassword", "rejoin")
-"""The methods for callers with the secret that also accept the certificate of a client."""
+"""The operators' methods: they need the cluster secret, but accept a client's TLS certificate as well as a node's."""
 
 _REPLICATING = frozenset({"propose", "executeNonQueryPlan", "appendEntries", "appendEntry", "sendHeartBeat"})
 """The methods that a write causes between nodes."""
@@ -123,7 +123,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
 def client_service(
     service: ClientService, backups: BackupService, devices: DeviceService, pipes: PipeService
 ) -> Service:
-    """The client port for IoTDB 0.10's interface: `TSIService`, with the extension."""
+    """Build the client port's service for the interface of IoTDB 0.10: `TSIService`, with our extension."""
     executed = _in_answer(structs.TSExecuteStatementResp)
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
     not_opened = _in_answer(structs.TSOpenSessionResp, serverProtocolVersion=PROTOCOL_V1, sessionId=NO_SESSION_ID)
@@ -195,7 +195,7 @@ def client_service(
 
 
 def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service:
-    """The client port for current clients: `IClientRPCService`."""
+    """Build the client port's service for current IoTDB clients: `IClientRPCService`."""
     service = CurrentClientService(clients, dialect, as_blocks=False)
     in_blocks = CurrentClientService(clients, dialect, as_blocks=True)
     writes = CurrentWriteService(clients, dialect)
@@ -274,7 +274,10 @@ def _inserts_among(methods: Iterable[str]) -> frozenset[str]:
 
 
 def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: Caller) -> Caller:
-    """Raise `NotAuthenticated` for a caller that must know the secret and has not proved it."""
+    """Check that a caller may use a method of the meta or data port, and return the caller.
+
+    Raises `NotAuthenticated` if the method needs the cluster secret or a node's certificate, and the caller lacks it.
+    """
     if access is NODE and caller.certificate and not caller.peer and call.method not in _OPERATOR_METHODS:
         raise NotAuthenticated(f"{call.method} is served only to a node whose certificate has its name")
     is_open = not caller.is_proven and parts.node.context.settings.are_cluster_ports_open
@@ -288,14 +291,17 @@ def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: C
 
 
 def _kind_for_peer(parts: ClusterPorts, error: RequestError, caller: Caller) -> ErrorKind | None:
-    """Only other nodes get the kind of an error. Clients of the mirrored calls get the exception of IoTDB 0.10."""
+    """Return the error kind to send with an error, or None if the caller is not another node.
+
+    Clients of IoTDB 0.10's calls get the same exception as from IoTDB 0.10.
+    """
     return None if caller.peer is None else kind_to_send(error, parts.node.cluster.state.format)
 
 
 def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any, *, by_id: bool = False) -> Any:
-    """The caller's session, or the connection if the method needs no session.
+    """Return the caller's session, or the connection if the method needs no session.
 
-    With `by_id`, the first argument of the call names the session. Otherwise it is that of the connection.
+    With `by_id`, the first argument of the call names the session. Otherwise the connection's session is used.
     """
     if access is not SESSION:
         return connection
@@ -314,7 +320,7 @@ def _network_test(answer: object) -> Method:
 def _in_answer(
     answer: Callable[..., Any], to_status: Callable[[RequestError], Any] = status_of, **fields: object
 ) -> Callable[[RequestError], Any]:
-    """Answer an error by a struct that has its status and these other fields."""
+    """Return a function that converts an error to a response struct, with the error's status and these other fields."""
     return lambda error: answer(status=to_status(error), **fields)
 
 

@@ -24,7 +24,7 @@ from iotdb_cluster.types.pipes import PipeRefused, Sender
 
 
 class PipeService:
-    """Each call may be repeated."""
+    """Handles the calls of a pipe's sender, at the edge and at the centre. Each call may be repeated safely."""
 
     def __init__(self, clients: Clients) -> None:
         self._node = clients.node

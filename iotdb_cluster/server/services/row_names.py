@@ -22,25 +22,25 @@ from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 DEVICES_MAX_BYTES = 32 << 20
-"""About 100,000 devices."""
+"""The size limit of the cache of device names. It holds about 100,000 devices."""
 LISTS_MAX_BYTES = 8 << 20
 LAYOUTS_MAX_BYTES = 24 << 20
-"""About 70 requests of 10,000 values."""
+"""The size limit of the cache of request layouts. It holds about 70 requests of 10,000 values."""
 _FEW_LISTS = 32
-"""Up to so many different lists are looked up one by one."""
+"""The number of different measurement lists in a request up to which they are looked up one by one."""
 _KEY_BYTES = 4_096
 _ENTRY_BYTES = 200
 _NAME_BYTES = 64
-"""The memory of an entry of a cache, and of a name in a list, without their characters."""
+"""The estimated memory of a cache entry, and of a name in a list, without their characters."""
 
 _HEAD = struct.Struct(">BhBhq")
-"""The head of the first argument, with the session id."""
+"""The Thrift field headers with which a request begins, followed by the session id."""
 LIST_HEAD = struct.Struct(">BhBi")
 """The head of a list in a struct: type and id of the field, type and number of the elements."""
 _INNER_HEAD = struct.Struct(">Bi")
 _INNER_BEGIN = _INNER_HEAD.pack(Kind.STRING, 0)[:3]
 _SHORT = bytes(3)
-"""How a length below 256 begins."""
+"""The three zero bytes with which a Thrift length below 256 begins."""
 
 
 class _Earlier(NamedTuple):
@@ -51,29 +51,38 @@ class _Earlier(NamedTuple):
 
 
 class RequestHead(NamedTuple):
-    """A request up to its values, which begin at `end`."""
+    """The decoded beginning of an insert request: its session id, devices and measurements.
+
+    The values begin at `end`.
+    """
 
     session_id: int
     names: RowNames
     written: bytes
-    """The bytes of the names, and of the head of the values."""
+    """The encoded devices and measurements, and the header of the list of values, as they were received."""
     key: bytes
     end: int
 
 
 class RowNamesReader:
-    """All connections share it."""
+    """Decodes the devices and measurements of insert requests, and caches them. All connections share one reader."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._devices: BoundedCache[bytes, str] = BoundedCache(DEVICES_MAX_BYTES)
-        """Valid devices in stored form, by the last byte of their length and their name."""
+        """A cache of valid devices in stored form.
+
+        The key is the last byte of the encoded length, followed by the name.
+        """
         self._lists: BoundedCache[bytes, tuple[str, ...]] = BoundedCache(LISTS_MAX_BYTES)
         self._earlier: BoundedCache[bytes, _Earlier] = BoundedCache(LAYOUTS_MAX_BYTES)
-        """By the first bytes of their names."""
+        """The names and layouts of earlier requests, keyed by the first bytes of their encoded names."""
 
     def read(self, data: bytes, at: int, values: Kind) -> RequestHead:
-        """`values` is the type of the values of a row. Raises one of `GAVE_UP` for an unusual request."""
+        """Decode a request from the offset `at` up to its values. Raises one of `GAVE_UP` for an unusual request.
+
+        `values` is the Thrift type in which the values of one row are sent.
+        """
         *head, session_id = _HEAD.unpack_from(data, at)
         *list_head, rows = LIST_HEAD.unpack_from(data, at + _HEAD.size)
         if head != [Kind.STRUCT, 1, Kind.I64, 1] or list_head != [Kind.LIST, 2, Kind.STRING]:
@@ -157,7 +166,9 @@ class RowNamesReader:
         return Shapes.of(lists), np.array(list_of, np.int64), at
 
     def _numbered_lists(self, data: bytes, rows: int) -> Shapes[str] | None:
-        """A list for each row. None unless `data` has just these, each with 1 to 255 names of 1 to 255 bytes.
+        """Decode the measurement lists of all rows with array operations.
+
+        Return None unless `data` has exactly one list per row, each with 1 to 255 names of 1 to 255 bytes.
 
         Such counts and lengths begin with three zero bytes, so the data is cut there. Each piece must then be a count,
         or a length with a name of that size. The type of the next list's elements follows the last name of a list.
@@ -187,7 +198,7 @@ class RowNamesReader:
         return Shapes(list(map(bytes.decode, number_of)), name_of, np.append(0, counts.cumsum()))
 
     def _list_at(self, data: bytes, at: int, allowed: int, guess: bytes) -> tuple[bytes, tuple[str, ...]]:
-        """The bytes and the names of a list of at most `allowed` measurements."""
+        """Decode the list of at most `allowed` measurements at an offset, and return its bytes and its names."""
         names = self._lists.get(guess)
         if names is not None:
             return guess, names

@@ -1,1 +1,1 @@
-"""The port of current IoTDB clients: its structs, status codes and result bytes."""
+"""The interface for current IoTDB clients: its structs, status codes and result encoding."""

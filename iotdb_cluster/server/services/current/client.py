@@ -50,7 +50,7 @@ from iotdb_cluster.version import CURRENT_INTERFACE_VERSION
 PROTOCOL_V3 = 2
 TREE = "tree"
 CAMEL = 14
-"""Another encoding of decimals. Files have encodings of their own, so its series are shown as GORILLA."""
+"""The number of IoTDB's CAMEL encoding for decimals. Our files have their own encodings, so it is shown as GORILLA."""
 
 LOGICAL_TYPES = frozenset(LogicalType)
 _LAST = Query((), (ROOT,), last=True)
@@ -61,11 +61,14 @@ AGGREGATIONS = (
     "count_if", "time_duration", "mode", "count_time", "stddev", "stddev_pop", "stddev_samp", "variance", "var_pop",
     "var_samp", "max_by", "min_by",
 )  # fmt: skip
-"""By their ordinals in `executeAggregationQuery`."""
+"""The names of the aggregate functions, in the order of their numbers in `executeAggregationQuery`."""
 
 
 class CurrentClientService(ClientCalls[structs.TSStatus]):
-    """The handlers for one dialect. Queries return blocks with `as_blocks`, else data sets."""
+    """Handles the sessions, schema changes and queries of current clients of one protocol version.
+
+    Queries return TsBlocks with `as_blocks`, and otherwise data sets.
+    """
 
     def __init__(self, clients: Clients, dialect: ClientProtocol, *, as_blocks: bool) -> None:
         self.statuses = Statuses(dialect)
@@ -76,7 +79,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     # -- sessions ----------------------------------------------------------------------------------------------------
 
     async def open_session(self, request: structs.TSOpenSessionReq, connection: Caller) -> structs.TSOpenSessionResp:
-        """Log in; ends the session that the connection had."""
+        """Log in, after ending the session that the connection had before."""
         self.sessions.connection_closed(connection)
         configuration = request.configuration or {}
         wanted = configuration.get("sql_dialect", TREE)
@@ -111,7 +114,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
         return self._success
 
     def get_properties(self, connection: Caller) -> structs.ServerProperties:
-        """Version, functions over time, and precision; needs no session."""
+        """Return the server's version, time aggregates, timestamp precision and client limit. This needs no session."""
         return structs.ServerProperties(
             version=CURRENT_INTERFACE_VERSION,
             supportedTimeAggregationOperations=["max_time", "min_time"],
@@ -122,7 +125,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
-        """Create a database, which these clients call a database."""
+        """Create a database. The method has its name from IoTDB's former term, storage group."""
         return await self._carry_out(sql.CreateDatabase(stored_path(path)), session)
 
     async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
@@ -136,13 +139,13 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     async def create_multi_timeseries(
         self, request: structs.TSCreateMultiTimeseriesReq, session: Session
     ) -> structs.TSStatus:
-        """Create series. If some fail, the others are created all the same."""
+        """Create several series. If some fail, the others are still created."""
         return await self._create_each(request.paths, request.measurementAliasList, request.propsList, request, session)
 
     async def create_aligned_timeseries(
         self, request: structs.TSCreateAlignedTimeseriesReq, session: Session
     ) -> structs.TSStatus:
-        """Create series of one device. If some fail, the others are created all the same."""
+        """Create aligned series of one device. If some fail, the others are still created."""
         device = stored_path(request.prefixPath)
         series = [series_path(device, stored_node(measurement)) for measurement in request.measurements]
         return await self._create_each(series, request.measurementAlias, None, request, session, {ALIGNED: "true"})
@@ -193,7 +196,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     # -- statements --------------------------------------------------------------------------------------------------
 
     async def execute(self, request: structs.TSExecuteStatementReq, session: Session) -> _Executed:
-        """Any statement."""
+        """Execute any SQL statement. For a query, the response has the first page of rows."""
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
             return await self._query(statement, request.statement, request, session)
@@ -244,7 +247,10 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
     async def _query_series(
         self, query: Query, paths: Sequence[str], request: Any, session: Session, functions: Sequence[str] = ()
     ) -> _Executed:
-        """Run a query with the series at these paths, each with its function. Missing series have no column."""
+        """Run `query` with the series at these paths as its SELECT items, each with its function if any.
+
+        Missing series get no column.
+        """
         patterns, context = stored(paths), self._statements.new_context(session)
         found = await CatalogReader(self._node, context).named(patterns)
         sees = Permissions(self._node, session).visible((READ_TIMESERIES, READ_SCHEMA))
@@ -328,7 +334,7 @@ def _labels(alias: str | None, tags: Mapping[str, str] | None, attributes: Mappi
 
 
 def _between(start: int | None, end: int | None) -> Expression | None:
-    """The condition for times from `start` up to `end`, which is excluded. None is no bound."""
+    """Build the condition `start <= time < end`. A bound that is None is left out."""
     bounds = [
         Call(name, (Time(), Constant(time, str(time))))
         for name, time in ((">=", start), ("<", end))

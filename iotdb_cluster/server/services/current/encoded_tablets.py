@@ -21,29 +21,29 @@ from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding
 
 GORILLA = 8
-"""Current clients use 8 for the encoding that is 6 in 2020."""
+"""The number that current clients use for the GORILLA encoding. In the 2020 interface, it is 6."""
 
 Bits = NDArray[np.uint64]
 
 _ADVICE = "keep the defaults of the session, or build it with enableIoTDBRpcCompression(false)"
 _ARROW_CODECS = {Compression.SNAPPY: "snappy", Compression.LZ4: "lz4_raw", Compression.ZSTD: "zstd"}
 _LZMA_MEMORY_BYTES = 80 * 1024 * 1024
-"""Enough for the largest preset."""
+"""The memory limit for LZMA decompression, which is enough for the largest preset."""
 _DELTA_HEADS = {4: struct.Struct(">IIII"), 8: struct.Struct(">IIQQ")}
 _STEP_ROWS = 65_536
-"""A column is decoded in steps of so many values, because the work needs about a hundred bytes for each."""
+"""The number of values of a column that are decoded at a time. Decoding needs about a hundred bytes for each."""
 
 
 class _Run(NamedTuple):
-    """Numbers that follow each other in the data, and have the same width. Without bits, they all equal `base`."""
+    """A run of consecutive bit-packed numbers of the same width. If `bits` is 0, they all equal `base`."""
 
     length: int
     first_bit: int
     bits: int
     base: int
-    """It is added to each number."""
+    """The offset that is added to each number of the run."""
     is_absolute: bool = False
-    """In TS_2DIFF: this is a value, not a difference."""
+    """True if the number is a value rather than a difference. Only TS_2DIFF uses this."""
 
 
 def plain_size(tablet: Tablet, compression: int) -> int:
@@ -53,7 +53,10 @@ def plain_size(tablet: Tablet, compression: int) -> int:
 
 
 def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max_bytes: int) -> Tablet:
-    """`encodings` has that of the times first. Raises `RequestError`, also if a plain part would exceed `max_bytes`."""
+    """Decompress and decode a tablet into its plain form. The first of the `encodings` is that of the timestamps.
+
+    Raises `RequestError` for invalid data, and if a plain part would exceed `max_bytes`.
+    """
     rows, types = tablet.rows, tablet.types
     if rows <= 0 or len(encodings) != len(types) + 1 or not TYPES.keys() >= set(types):
         raise MalformedInput(f"{tablet.device}: {rows} rows of the types {types} with the encodings {encodings}")
@@ -72,7 +75,7 @@ def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max
 
 
 def _decompressed(data: bytes, compression: int, max_bytes: int) -> bytes:
-    """The last four bytes of compressed data are its plain size."""
+    """Decompress one part of a tablet. The last four bytes of compressed data are its plain size."""
     if compression == Compression.UNCOMPRESSED:
         return data
     data, size = data[:-4], int.from_bytes(data[-4:])
@@ -103,10 +106,10 @@ class _Columns:
         self._data, self._rows, self._at = data, rows, 0
         self._bytes = np.frombuffer(data + bytes(9), np.uint8)
         self._words = np.ndarray((len(data) + 1,), ">u8", self._bytes, 0, (1,))
-        """A number for each byte at which it may begin."""
+        """A view of the data that gives the big-endian 64-bit word at each byte offset."""
 
     def read(self, data_type: DataType, encoding: int) -> Packed:
-        """The next column in plain form."""
+        """Decode the next column, and return it in plain form."""
         width = WIDTH_BYTES.get(data_type, 0)
         is_integer = data_type in (DataType.INT32, DataType.INT64)
         if encoding == Encoding.PLAIN:
@@ -135,7 +138,7 @@ class _Columns:
         return plain.view(np.uint8).data
 
     def _differences(self, width: int) -> Iterator[Bits]:
-        """TS_2DIFF. Each value is the sum of the last absolute one and the differences since then."""
+        """Decode a TS_2DIFF column in steps. Each value is the last absolute value plus the differences since then."""
         previous = np.zeros(1, np.uint64)
         for runs in self._steps(self._blocks(width)):
             numbers = self._unpacked(runs)
@@ -148,7 +151,10 @@ class _Columns:
             yield sums
 
     def _blocks(self, width: int) -> Iterator[_Run]:
-        """A block of TS_2DIFF has a first value, the least difference, and each difference above that in few bits."""
+        """Yield the runs of a TS_2DIFF column.
+
+        Each block has a first value, the smallest difference, and then each difference minus the smallest, bit-packed.
+        """
         head, done = _DELTA_HEADS[width], 0
         while done < self._rows:
             count, bits, least, first = head.unpack_from(self._data, self._at)
@@ -159,7 +165,7 @@ class _Columns:
             done += count + 1
 
     def _repeats(self, width: int) -> Iterator[_Run]:
-        """RLE. A run is one value and its count, or groups of eight values in few bits."""
+        """Yield the runs of an RLE column. A run is one value with its count, or bit-packed groups of eight values."""
         end = self._varint() + self._at
         bits = self._data[self._at]
         self._at += 1
@@ -217,14 +223,16 @@ class _Columns:
         return numbers
 
     def _numbers(self, starts: Bits, bits: Bits) -> Bits:
-        """The numbers that begin at these bits and have so many."""
+        """Extract unsigned numbers from the data, given the bit offset and the bit width of each."""
         at, skipped = (starts >> np.uint64(3)).astype(np.intp), starts & np.uint64(7)
         words = self._words[at] << skipped | self._bytes[at + 8] >> (np.uint64(8) - skipped)
         numbers: Bits = words >> (np.uint64(64) - bits)
         return numbers
 
     def _gorilla(self, size: int) -> Bits:
-        """GORILLA. Each value after the first is the XOR with the one before, without its leading and trailing zeros.
+        """Decode a GORILLA column of values with `size` bits.
+
+        Each value after the first is stored as its XOR with the one before, without leading and trailing zeros.
 
         Its first bits say 0: no change; 10: the zeros are as before; 11: their numbers follow. Only the search for the
         start of each value is a loop. One more value marks the end.

@@ -18,20 +18,23 @@ from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
 from iotdb_cluster.storage.columns.values import PACKED_TIME, TIME
 
 _LENGTH = struct.Struct(">I")
-"""Unsigned, so that a negative length ends after the message."""
+"""The length of a record. It is read as unsigned, so that a negative length points beyond the end of the message."""
 
 _ENDS = {b"\0\0": False, b"\x02\0\x06\0\0\0": False, b"\x02\0\x06\x01\0\0": True}
 """The possible bytes after the times, and whether they mean that the devices are aligned."""
 
 
 class RecordBatch(NamedTuple):
-    """The request of `insertRecords`."""
+    """The arguments of `insertRecords`, decoded directly to blocks."""
 
     rows: RowBlocks
 
 
 def _read_records(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RecordBatch], int]:
-    """The request at an offset, and the offset after it. Raises one of `GAVE_UP` for an unusual one."""
+    """Decode the `insertRecords` request at an offset, and return it with the offset after it.
+
+    Raises one of `GAVE_UP` for an unusual request.
+    """
     head = reader.read(data, at, Kind.STRING)
     names, rows = head.names, len(head.names.devices)
     begins, sizes = _find_records(data, head.end, rows)
@@ -49,7 +52,7 @@ def _read_records(reader: RowNamesReader, data: bytes, at: int, budget: Budget) 
 
 
 def _find_records(data: bytes, at: int, rows: int) -> tuple[Positions, Positions]:
-    """The offsets and sizes of the records in a list. Each follows its length."""
+    """Return the offsets and sizes of the records in a Thrift list, in which each record follows its length."""
     (size,) = _LENGTH.unpack_from(data, at)
     step = _LENGTH.size + size
     if at + step * rows <= len(data):

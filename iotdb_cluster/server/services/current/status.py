@@ -1,4 +1,4 @@
-"""Statuses for current clients. The same code has different meanings in 2020, in 0.13 and since 1.0."""
+"""Builds the statuses for current clients. The same code has different meanings in 0.10, in 0.13 and since 1.0."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -25,11 +25,11 @@ from iotdb_cluster.types.dialect import ClientProtocol
 
 SUCCESS = 200
 REDIRECTION_RECOMMEND = 400
-"""Also means success, and that another node leads the device's group. So no error may have this code."""
+"""The status code for a success with advice to write to another node, the leader. So no error may have this code."""
 
 
 class Codes(NamedTuple):
-    """The codes for one meaning."""
+    """The status codes that one error has for clients of IoTDB 0.13, and for those of 1.0 and later."""
 
     v0_13: int
     v1: int
@@ -65,9 +65,9 @@ CODES = {
     StatusCode.UNSUPPORTED_OPERATION: Codes(703, 300),
     StatusCode.NODE_READ_ONLY: Codes(704, 600),
 }
-"""The codes of all errors.
+"""The codes that current clients get for each of our error codes.
 
-None is 400. That is an error in 0.13, but a client that hides its version could take it for success.
+No error gets 400. That is an error in 0.13, but a client that hides its version could take it for success.
 """
 
 MULTIPLE_ERROR = Codes(506, 302)
@@ -91,7 +91,7 @@ _BY_CLASS: tuple[tuple[type[RequestError], Codes], ...] = (
 """Errors that have a code of their own since 1.0."""
 
 _PARSE_ERROR = Codes(401, 700)
-"""For a text that does not parse. Since 1.0, a statement that parses but makes no sense has another code."""
+"""The codes for a statement that does not parse. Since 1.0, one that parses but makes no sense has another code."""
 
 
 def _message(error: RequestError) -> str:
@@ -99,12 +99,15 @@ def _message(error: RequestError) -> str:
 
 
 class Statuses:
-    """Makes the statuses of one dialect. Every error has a message, because clients fail without one."""
+    """Builds the `TSStatus` values for one client version.
+
+    Every error gets a message, because clients fail without one.
+    """
 
     def __init__(self, dialect: ClientProtocol) -> None:
         self._is_v0_13 = dialect is ClientProtocol.V0_13
         self.success = structs.TSStatus(code=SUCCESS, message="")
-        """Shared by all answers, so it must not be changed."""
+        """The status for a success. All responses share it, so it must not be changed."""
 
     def of_error(self, error: RequestError) -> structs.TSStatus:
         """The status of an error. `needRetry` makes clients since 1.0 repeat a call that certainly had no effect."""
@@ -112,7 +115,9 @@ class Statuses:
         return structs.TSStatus(code=self._code_of(error), message=_message(error), needRetry=is_temporary or None)
 
     def of_parts(self, outcomes: Sequence[Outcome]) -> structs.TSStatus:
-        """The status of a request with several parts."""
+        """Combine the outcomes of a request's rows or statements into one status, with a sub-status for each if they
+        differ.
+        """
         errors = [outcome for outcome in outcomes if outcome is not None]
         if not errors:
             return self.success
@@ -130,13 +135,18 @@ class Statuses:
         return structs.TSStatus(code=self._chosen(MULTIPLE_ERROR), message=message, subStatus=parts)
 
     def redirected(self, leader: tuple[str, int] | None) -> structs.TSStatus:
-        """Success, with the address of the device's leader: the next write is faster there. Old clients ignore it."""
+        """Return a success with the address of the device's leader, where the next write is faster.
+
+        Clients of 0.13 get none.
+        """
         if leader is None or self._is_v0_13:
             return self.success
         return structs.TSStatus(code=SUCCESS, message="", redirectNode=structs.TEndPoint(ip=leader[0], port=leader[1]))
 
     def redirected_parts(self, leaders: Sequence[tuple[str, int] | None]) -> structs.TSStatus:
-        """As `redirected`, for a request with several devices."""
+        """Return a success with a leader's address for each part of a request, like `redirected` for
+        several devices.
+        """
         if self._is_v0_13 or not any(leaders):
             return self.success
         nodes = {each: structs.TEndPoint(ip=each[0], port=each[1]) for each in set(leaders) if each is not None}

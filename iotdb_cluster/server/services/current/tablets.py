@@ -26,7 +26,10 @@ from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 
 def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBlocks:
-    """The tablets of a request as blocks. All rows of a tablet have the position of the tablet."""
+    """Convert the tablets of a request to blocks.
+
+    Each row gets the position of its tablet as its position in the request.
+    """
     refusals: Refusals = []
     found: list[PlacedBlock] = []
     for position, tablet in enumerate(tablets):
@@ -80,7 +83,10 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> Block:
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:
-    """`BlockColumn.present` for each column, from the bitmaps of empty cells. Bits after the last row are ignored."""
+    """Convert a tablet's bitmaps of empty cells to a `BlockColumn.present` for each column.
+
+    Surplus bits are ignored.
+    """
     masks: list[bytes | None] = []
     width = rows // 8 + 1
     at = 0
@@ -101,7 +107,7 @@ def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes 
 
 
 def _joined(tablets: Sequence[PlacedBlock]) -> list[PlacedBlock]:
-    """Join tablets to few blocks. All rows of a device are in one of them, in their order."""
+    """Join the blocks of tablets into few blocks. All rows of a device end up in one of them, in their order."""
     kinds: dict[object, int] = {}
     numbers = [kinds.setdefault(kind_of(each.block), len(kinds)) for each in tablets]
     if len(kinds) == 1:

@@ -1,4 +1,4 @@
-"""Pages of a query for current clients: as data sets, encoded as in 2020, or as blocks.
+"""Encodes the result pages of a query for current clients: as data sets, like in IoTDB 0.10, or as TsBlocks.
 
 The method that a client calls decides which of the two it gets.
 """
@@ -33,7 +33,7 @@ def first_reply(
     has_more: bool,
     as_blocks: bool,
 ) -> structs.TSExecuteStatementResp:
-    """The answer to a query: its columns, and the first page of its rows."""
+    """Build the first response to a query: its columns, and the first page of its rows."""
     if not answer.aligned:
         raise Unsupported("DISABLE ALIGN is not supported for this client: select the series one by one")
     labels = [column.label for column in answer.columns]
@@ -57,7 +57,7 @@ def first_reply(
 
 
 def nothing_found(status: structs.TSStatus, query_id: int, *, as_blocks: bool) -> structs.TSExecuteStatementResp:
-    """The answer to a query of series that do not exist. Go's client fails without a query id."""
+    """Build the empty response to a query of series that do not exist. It has a query id, or Go's client would fail."""
     return structs.TSExecuteStatementResp(
         status=status,
         queryId=query_id,
@@ -75,7 +75,7 @@ def nothing_found(status: structs.TSStatus, query_id: int, *, as_blocks: bool) -
 def next_reply(
     status: structs.TSStatus, answer: Answer, page: Rows, *, has_more: bool, as_blocks: bool
 ) -> structs.TSFetchResultsResp:
-    """The answer to a fetch."""
+    """Build the response to `fetchResults`, with the next page of a query."""
     return structs.TSFetchResultsResp(
         status=status,
         hasResultSet=len(page) > 0,
@@ -96,7 +96,7 @@ def _blocks(answer: Answer, page: Rows) -> list[bytes]:
 
 
 def block_of(page: Rows, data_types: tuple[DataType, ...]) -> bytes:
-    """Rows as a TsBlock: the head, the time column, and the other columns."""
+    """Encode rows as IoTDB's TsBlock: the header, the time column, and the other columns."""
     encodings = [_ENCODINGS[WIDTH_BYTES.get(data_type)] for data_type in (DataType.INT64, *data_types)]
     parts = [
         _COUNT.pack(len(data_types)),

@@ -1,4 +1,4 @@
-"""Rows and tablets of the current official clients."""
+"""Handles the inserts of rows and tablets by current official clients."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -23,8 +23,11 @@ from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.helpers.sizes import MIB
 
 REDIRECTED_DEVICES_MAX = 16
-"""A request with more devices gets no redirects. Java's client would divide each later request among the leaders, which
-would then decode all requests and log smaller entries. Without redirects, all nodes decode requests and join them."""
+"""The most devices in a request that still gets redirects to their leaders.
+
+With more, Java's client would divide each later request among the leaders, which would then decode all requests and log
+smaller entries. Without redirects, all nodes decode requests and join them.
+"""
 
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
 _OfOneDevice = structs.TSInsertRecordsOfOneDeviceReq | structs.TSInsertStringRecordsOfOneDeviceReq
@@ -33,7 +36,10 @@ _Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[A
 
 
 class CurrentWriteService:
-    """The handlers for one dialect. Of a request with several rows or tablets all are tried."""
+    """Handles the inserts of current clients of one protocol version.
+
+    A refused row or tablet does not stop the others.
+    """
 
     def __init__(self, clients: Clients, dialect: ClientProtocol) -> None:
         self._clients = clients
@@ -42,21 +48,21 @@ class CurrentWriteService:
     # -- rows --------------------------------------------------------------------------------------------------------
 
     async def insert_record(self, request: structs.TSInsertRecordReq, session: Session) -> structs.TSStatus:
-        """One row."""
+        """Write one row of typed values."""
         record = request.prefixPath, request.timestamp, request.measurements, request.values
         return await self._insert(block_of_record(*record, is_aligned=bool(request.isAligned)), session)
 
     async def insert_records(
         self, request: RecordBatch | structs.TSInsertRecordsReq, session: Session
     ) -> structs.TSStatus:
-        """Rows of any devices."""
+        """Write rows of typed values for any devices."""
         rows = request.rows if isinstance(request, RecordBatch) else _records(request)
         return await self._insert(rows, session, is_about_many=True)
 
     async def insert_records_of_one_device(
         self, request: structs.TSInsertRecordsOfOneDeviceReq, session: Session
     ) -> structs.TSStatus:
-        """Rows of one device."""
+        """Write rows of typed values for one device."""
         return await self._insert(_records(request), session)
 
     # -- rows of texts -----------------------------------------------------------------------------------------------
@@ -64,14 +70,14 @@ class CurrentWriteService:
     async def insert_string_record(
         self, request: structs.TSInsertStringRecordReq, session: Session
     ) -> structs.TSStatus:
-        """One row of texts."""
+        """Write one row whose values are given as strings."""
         row = [request.prefixPath], [request.timestamp], [request.measurements], [request.values]
         return await self._insert_texts(row, session, request.isAligned)
 
     async def insert_string_records(
         self, request: structs.TSInsertStringRecordsReq | structs.TSInsertStringRecordsOfOneDeviceReq, session: Session
     ) -> structs.TSStatus:
-        """Rows of texts, of one device or of any."""
+        """Write rows whose values are given as strings, for one device or for any."""
         return await self._insert_texts(_lists(request), session, request.isAligned)
 
     async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
@@ -82,7 +88,7 @@ class CurrentWriteService:
     # -- tablets -----------------------------------------------------------------------------------------------------
 
     async def insert_tablet(self, request: structs.TSInsertTabletReq, session: Session) -> structs.TSStatus:
-        """Many rows of one device, by column."""
+        """Write a tablet: many rows of one device, given by column. It may be encoded and compressed."""
         columns = request.measurements, request.types, request.size, request.timestamps, request.values
         tablet = Tablet(request.prefixPath, *columns)
         if request.isCompressed:
@@ -99,7 +105,7 @@ class CurrentWriteService:
         return await self._insert(blocks_of_tablets([tablet], is_aligned=bool(request.isAligned)), session)
 
     async def insert_tablets(self, request: structs.TSInsertTabletsReq, session: Session) -> structs.TSStatus:
-        """Tablets of any devices."""
+        """Write several tablets, of any devices."""
         names, types, sizes = request.measurementsList, request.typesList, request.sizeList
         times, values = request.timestampsList, request.valuesList
         check_lengths(
@@ -112,7 +118,12 @@ class CurrentWriteService:
     # -- shared ------------------------------------------------------------------------------------------------------
 
     async def _insert(self, rows: RowBlocks, session: Session, *, is_about_many: bool = False) -> structs.TSStatus:
-        """With `is_about_many`, the client expects an answer for each part of the request, not one for all."""
+        """Write rows, and return a success status, with a redirect if that helps.
+
+        Raises `PartsRefused` if any row fails.
+
+        With `is_about_many`, the client expects a redirect for each part of the request, not one for all.
+        """
         errors = await self._clients.insert_rows(rows, session)
         if errors:
             raise PartsRefused(errors.values(), self._statuses.of_parts(list(map(errors.get, range(rows.count)))))

@@ -45,11 +45,17 @@ log = structlog.get_logger()
 REPORTS = (Lane.REPORT, 0)
 PROBES = (Lane.CONTROL, 1)
 LARGE_PROBES = (Lane.CONTROL, 2)
-"""A lost probe ends its connection. If large packets are lost, no new one gets through the handshake of TLS."""
+"""The connection for large probes, which is separate from that for small ones.
+
+A lost probe ends its connection. If large packets are lost, no new connection gets through the TLS handshake.
+"""
 
 
 class PeerCalls:
-    """Implements `Peers` over a `Transport`. `me` is this node, `find` gives the address of another one."""
+    """Makes the calls to other nodes, by implementing `Peers` over a `Transport`.
+
+    `me` returns this node, and `find` returns another node by its identifier.
+    """
 
     def __init__(
         self, transport: Transport, settings: Settings, me: Callable[[], Node], find: Callable[[NodeId], Node | None]
@@ -165,7 +171,7 @@ class PeerCalls:
         then: Callable[[Any], object] = lambda result: None,
         on_error: Callable[[], object] = lambda: None,
     ) -> None:
-        """Call without waiting."""
+        """Call a peer without waiting. `then` gets the result, and `on_error` is called after a failure."""
 
         def done(result: Any) -> None:
             if isinstance(result, Exception):
@@ -200,7 +206,10 @@ class PeerCalls:
         return outcomes
 
     async def read(self, at: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Any:
-        """Call a method that reads from a data group. An error with a kind is raised as its class."""
+        """Call a method that reads from a data group on another node.
+
+        An error with a known kind is raised as its own class.
+        """
         try:
             return await self.transport.call(at, Port.DATA, method, arguments, timeout_ms)
         except RemoteError as error:
@@ -293,7 +302,10 @@ class PeerCalls:
         return answer.respNum, answer.partitionTableBytes
 
     def header_of(self, group: GroupId) -> structs.Node | None:
-        """The node that names a data group; only its identifier counts. None for the meta group."""
+        """Return the `header` struct that names a data group, or None for the meta group.
+
+        Only its identifier matters.
+        """
         if group == META_GROUP:
             return None
         return nodes.node_struct(self._find(NodeId(group)) or Node("", 0, NodeId(group), 0))
@@ -325,9 +337,9 @@ def outcome_of(status: structs.TSStatus, kind: int | None = None) -> Outcome:
 
 
 _NOT_BEGUN = frozenset({StatusCode.NO_LEADER, StatusCode.PARTITION_NOT_READY})
-"""A node that stops or does not know its cluster yet sends these codes before it begins a call.
+"""The status codes which show that a peer has not begun a call, so that another node may be asked.
 
-So another node may be asked.
+A node sends them while it is stopping, or does not know its cluster yet.
 """
 
 _CLASSES: dict[int, type[RequestError]] = {
@@ -338,7 +350,7 @@ _CLASSES: dict[int, type[RequestError]] = {
     StatusCode.TIME_OUT: OutcomeUnknown,
     StatusCode.NO_LEADER: SlotMoving,
 }
-"""The classes of errors of plans that their code alone identifies.
+"""The exception class for each status code that is enough to identify the error of a plan.
 
 A plan that another node answers with 702 had no effect there. So the code is treated like that of a moving slot.
 """

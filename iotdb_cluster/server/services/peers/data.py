@@ -59,7 +59,10 @@ class DataService(RaftService):
         return self._node.readers.open(asked)
 
     def fetch_single_series(self, header: structs.Node, reader_id: int, caller: Caller) -> bytes:
-        """The reader also ends with an error, because it may have lost points by that."""
+        """Return the next batch of points of an open reader.
+
+        An error also ends the reader, because points may have been lost.
+        """
         node, rows = self._node, None
         reader = node.readers.find(convert.group_of(header), reader_id, OpenPoints)
         try:
@@ -75,7 +78,10 @@ class DataService(RaftService):
     async def fetch_single_series_by_timestamp(
         self, header: structs.Node, reader_id: int, timestamp: int, caller: Caller
     ) -> bytes:
-        """The value at one time; empty if there is none. Times may come in any order."""
+        """Return a reader's value at one timestamp, or empty bytes if there is none.
+
+        Timestamps may come in any order.
+        """
         reader = self._node.readers.find(convert.group_of(header), reader_id, OpenSeries)
         if self._node.cluster.is_spread(reader.path):
             value = await self._spread_value(reader, timestamp)
@@ -118,7 +124,7 @@ class DataService(RaftService):
         is_paged: bool | None,
         caller: Caller,
     ) -> bytes:
-        """All data of a group that this member has applied, to repair another member."""
+        """Offer all data of a group that this member has applied, for a backup or to repair another member."""
         member = self._member_here(header)
         if committed is not None:
             self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
@@ -138,7 +144,10 @@ class DataService(RaftService):
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, is_paged: bool | None, caller: Caller
     ) -> structs.PullMoveAnswer:
-        """An install in the member's log comes first: its files are served whatever the meta log says."""
+        """Offer the files of a slot move to the node that pulls them.
+
+        If the member's log has an install of that move, its files are served, whatever the meta log says.
+        """
         member = self._member_here(header)
         install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
         record = self._node.cluster.state.moves.record(move)
@@ -155,7 +164,9 @@ class DataService(RaftService):
         return structs.PullMoveAnswer(content=offered.data, paths=list(offered.paths))
 
     async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:
-        """Extension: what the replica of this node has committed, or had when it was dropped."""
+        """Return the log history that this node's replica has committed, or had when it was dropped (an extension
+        call).
+        """
         runtime = self._node.context.runtime
 
         def look() -> CommittedHistory:
@@ -183,7 +194,10 @@ class DataService(RaftService):
         return await self._parts.peers.transport.call(leader, Port.DATA, "pullSnapshot", (request,), timeout_ms)
 
     async def _asked(self, request: structs.SingleSeriesQueryRequest) -> tuple[DataGroupMember | None, OpenSeries]:
-        """The member that holds a series, after it has caught up with its leader. None if the database is spread."""
+        """Validate a single-series query, and return the local member that holds the series, and the series to open.
+
+        The member has caught up with its leader by then. It is None if the database is spread.
+        """
         data_type, cluster = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal"), self._node.cluster
         paths.check_series(path := paths.stored_path(request.path))
         self._data_member(request.header)
@@ -199,13 +213,19 @@ class DataService(RaftService):
         return member, asked
 
     def _data_member(self, header: structs.Node | None) -> DataGroupMember | None:
-        """The member for a header; None if other nodes have it. Raises `UnknownGroup`."""
+        """Return this node's member of the header's data group, or None if only other nodes have one.
+
+        Raises `UnknownGroup`.
+        """
         member = self._member(header)
         assert member is None or isinstance(member, DataGroupMember), "the data port serves data groups alone"
         return member
 
     def _member_here(self, header: structs.Node) -> DataGroupMember:
-        """The member for a header. If other nodes have it, the error names them, since readers live on one node."""
+        """Return this node's member of the header's data group, or raise `NoReplica` with the addresses of its members.
+
+        The call cannot be forwarded, because a reader lives on one node.
+        """
         member = self._data_member(header)
         if member is None:
             group = convert.group_of(header)

@@ -1,4 +1,4 @@
-"""Keeps the class of an error between nodes, if the caller acts on it (docs/internals/wire/cluster.md, "Typed errors").
+"""Preserves the class of errors that callers act on between nodes (docs/internals/wire/cluster.md, "Typed errors").
 
 To add such an error, give its class a new `ErrorKind`, and enter the class here.
 """
@@ -37,7 +37,10 @@ _CLASSES: Mapping[int | None, type[RequestError]] = {
 
 
 def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
-    """The kind that another node is told. None for a success or an ordinary error, and before its format."""
+    """Return the kind to send to another node with an error.
+
+    It is None for a success, for an ordinary error, and if the cluster's format does not support the kind yet.
+    """
     feature = (
         Feature.TYPED_REFUSALS
         if isinstance(error, BelowSeries | NeedsQuotes | TypeChanged)

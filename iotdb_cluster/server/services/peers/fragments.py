@@ -51,7 +51,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.status.refused_writes import RefusedWrite
 
 NO_READER = 0
-"""The reader in an answer with the last rows."""
+"""The reader id in a response that has the last rows, so that no reader stays open."""
 
 
 class RemoteFragments:

@@ -25,7 +25,7 @@ class MetaService(RaftService):
         )
 
     async def add_node(self, struct: structs.Node, caller: Caller) -> structs.AddNodeResponse:
-        """Add a node. The answer has the partition table once the node is in it."""
+        """Add a node to the cluster. The response has the partition table once the node is in it."""
         answer, table = await self._changes.add(node_of(struct), host_of(caller.name))
         encoded = None if table is None else encode_table(layout_of(table))
         return structs.AddNodeResponse(respNum=answer, partitionTableBytes=encoded)
@@ -35,7 +35,7 @@ class MetaService(RaftService):
         return structs.IdentifierRange(first=identifiers[0], last=identifiers[-1])
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
-        """Remove the node at this address. The identifier counts only if a node has or had it."""
+        """Remove the node at this address. The identifier is used only if a node has or had it."""
         return await self._changes.remove(
             struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
         )

@@ -63,9 +63,9 @@ _AUDITED_PLANS = frozenset(kind for kind in PlanKind if kind.name.startswith(("D
 
 class Caller(Protocol):
     name: str
-    """Its address and port."""
+    """The caller's address and port."""
     handshake: tuple[Handshake, Introduction | None] | None
-    """Set by `hello`: the nonces, and the node that the caller says it is."""
+    """The state that `hello` leaves for `prove`: the nonces, and the node that the caller claims to be."""
     is_proven: bool
     """True once the caller has proved that it knows the cluster's secret."""
     peer: Node | None
@@ -103,7 +103,10 @@ class RaftService:
     # -- the member that is called -------------------------------------------------------------------------------------
 
     def _raft_member(self, header: structs.Node | None) -> MetaGroupMember | DataGroupMember | None:
-        """The member for a Raft call. On the meta port the header is ignored (docs/internals/wire/cluster.md)."""
+        """Return this node's member for a Raft call, or None.
+
+        The meta port ignores the header (docs/internals/wire/cluster.md).
+        """
         if self._port is Port.META:
             return self._node.cluster.member
         if header is None:
@@ -111,7 +114,10 @@ class RaftService:
         return self._node.groups.get(convert.group_of(header))
 
     def _member(self, header: structs.Node | None) -> MetaGroupMember | DataGroupMember | None:
-        """The member for any other call; None if other nodes have it. Raises `UnknownGroup` or `NotReady`."""
+        """Return this node's member for a call outside the Raft protocol, or None if only other nodes serve the group.
+
+        Raises `UnknownGroup` or `NotReady`.
+        """
         member = self._raft_member(header)
         if isinstance(member, DataGroupMember):
             member = self._node.groups.serving(member.group)
@@ -148,7 +154,7 @@ class RaftService:
     # -- Raft --------------------------------------------------------------------------------------------------------
 
     async def send_heart_beat(self, request: structs.HeartBeatRequest, caller: Caller) -> structs.HeartBeatResponse:
-        """A heartbeat may also ask for the identifier of this node."""
+        """Handle a leader's heartbeat. The heartbeat may also ask for the identifier of this node."""
         if self._port is Port.META:
             request.header = None
         member = self._raft_member(request.header)
@@ -165,7 +171,7 @@ class RaftService:
         return response
 
     async def check_log(self, request: structs.CheckLogRequest, caller: Caller) -> structs.HeartBeatResponse:
-        """Extension: a heartbeat whose receiver first compares its log with that of the leader."""
+        """Handle a heartbeat that makes this member compare its log with the leader's first (an extension call)."""
         header = None if self._port is Port.META else request.heartbeat.header
         message, member = convert.heartbeat_with_check(request), self._raft_member(header)
         answer = (
@@ -186,7 +192,7 @@ class RaftService:
         return await self.vote(request, False, False, caller)
 
     async def vote(self, request: structs.ElectionRequest, pre_vote: bool, handover: bool, caller: Caller) -> int:
-        """Extension: a vote request with flags that the mirrored call lacks."""
+        """Handle a vote request with the flags for pre-vote and leadership transfer, which IoTDB 0.10's call lacks."""
         if self._port is Port.META:
             request.header = None
         message = convert.vote_request(request, pre=pre_vote, handover=handover)
@@ -201,7 +207,10 @@ class RaftService:
         condition: structs.HandOverCondition | None,
         caller: Caller,
     ) -> int:
-        """Extension: the leader hands its group over to this node, which accepts or declines."""
+        """Handle a leader's request that this node take over its group.
+
+        The node accepts or declines (an extension call).
+        """
         member = self._raft_member(header)
         if member is None:
             return int(Verdict.NOT_IN_GROUP)
@@ -226,7 +235,7 @@ class RaftService:
         return convert.number(await member.receive(message))
 
     async def send_snapshot(self, request: structs.SendSnapshotRequest, caller: Caller) -> None:
-        """Install a snapshot; answered when it is durable here, or not needed."""
+        """Install a Raft snapshot. The call returns when the snapshot is durable here, or is not needed."""
         member = self._raft_member(request.header)
         if member is None:
             raise unknown_group(convert.group_of(request.header))
@@ -250,7 +259,10 @@ class RaftService:
         return status()
 
     async def propose(self, request: structs.ProposeRequest, caller: Caller) -> structs.ProposeAnswer:
-        """Extension: execute plans that another node has forwarded. They are not forwarded again."""
+        """Execute plans that another node has forwarded to this leader (an extension call).
+
+        They are not forwarded again.
+        """
         group = convert.group_of(request.header)
         member = self._node.cluster.member if group == META_GROUP else self._node.groups.get(group)
         if member is None:
@@ -281,7 +293,7 @@ class RaftService:
         )
 
     def probe(self, links: structs.Links, caller: Caller) -> structs.Links:
-        """Extension: two nodes tell each other whom they can call."""
+        """Exchange with the calling node which peers each of the two can reach (an extension call)."""
         if caller.peer is None or self._node.cluster.state.node(caller.peer.identifier) is None:
             return convert.links_struct(Links())
         return convert.links_struct(self._parts.reachability.exchange(caller.peer.identifier, convert.links_of(links)))
@@ -296,7 +308,9 @@ class RaftService:
     async def read_index(
         self, header: structs.Node | None, deadline_ms: int, caller: Caller
     ) -> structs.ReadIndexAnswer:
-        """Extension: as `requestCommitIndex`, but only if this member leads."""
+        """Return the confirmed commit index like `requestCommitIndex`, but only if this member leads (an extension
+        call).
+        """
         member = self._raft_member(header)
         if member is None:
             return structs.ReadIndexAnswer(index=0, not_leader=True)
@@ -366,7 +380,10 @@ class RaftService:
         caller.peer = None if node is None else self._parts.introductions.identified(node)
 
     def exile(self, identifier: int, caller: Caller) -> None:
-        """Extension: another node says that this one was removed. That is only a hint: this node asks its peers."""
+        """Handle another node's claim that this node was removed (an extension call).
+
+        This node then checks with its peers.
+        """
         if identifier == self._node.context.me.identifier:
             self._parts.own.check_membership()
 

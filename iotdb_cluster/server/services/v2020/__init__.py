@@ -1,1 +1,1 @@
-"""The client port of 2020: its structs, status codes and result bytes."""
+"""The client interface of IoTDB 0.10 (2020): its structs, status codes and result encoding."""

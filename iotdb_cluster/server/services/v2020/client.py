@@ -60,14 +60,14 @@ log = structlog.get_logger()
 
 PROTOCOL_V1 = 0
 CONFIRM_TIMEOUT_MS = 1_000
-"""Monitoring tools do not wait for long."""
+"""How long a health check waits for a majority of the meta group. Monitoring tools do not wait for long."""
 BATCH_DONE = -2
 BATCH_FAILED = -3
 """The results of the statements of a batch: JDBC's SUCCESS_NO_INFO and EXECUTE_FAILED."""
 
 
 class WrongStatementKind(RequestError):
-    """A query where another statement is expected, or the other way round."""
+    """Raised if a client sends a query to a method for other statements, or the other way round."""
 
 
 class ClientService(ClientCalls[structs.TSStatus]):
@@ -112,9 +112,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return structs.NodeReport(json=(report.seen(sees) if sees else report).to_json())
 
     async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
-        """The report without databases. Needs no login.
+        """Return the node's report without its databases. This call needs no login.
 
-        With `confirm`, it also says how long a majority takes to agree.
+        With `confirm`, the report also says how long a majority of the meta group took to respond.
         """
         quorum_ms = None
         if confirm and self._node.cluster.member is not None:
@@ -131,14 +131,14 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return structs.TSGetTimeZoneResp(status=status(), timeZone=session.time_zone)
 
     def set_time_zone(self, request: structs.TSSetTimeZoneReq, session: Session) -> structs.TSStatus:
-        """An unknown zone is refused with 403, and changes nothing."""
+        """Set the session's time zone. An unknown zone is refused with 403, and changes nothing."""
         session.time_zone = normalised(request.timeZone)
         return status()
 
     # -- schema ------------------------------------------------------------------------------------------------------
 
     async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
-        """Create a database; 200 also when it exists already."""
+        """Create a database. The call also succeeds if the database exists already."""
         path = self._permitted(session, SET_STORAGE_GROUP, path)
         paths.check_database(path)
         await self._writes.of(session).databases.create(path, self._deadline())
@@ -158,7 +158,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def tag_keys(
         self, session_id: int, path: str, keys: Sequence[str], session: Session
     ) -> structs.TagKeysAnswer:
-        """Extension: the tag keys of the levels of device paths. `keys` are added if the path has none of this size."""
+        """Return the tag keys that name the levels of device paths at and below `path` (an extension call).
+
+        First, `keys` are registered for the path, unless it already has a list of keys of that length.
+        """
         path = paths.stored_path(path)
         await self._writes.databases.claim_tag_keys(
             [self._claim(path, keys, session)] if keys else [], self._deadline()
@@ -175,7 +178,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
         takes_additions: bool | None,
         session: Session,
     ) -> structs.ClaimedTagKeys:
-        """Extension: `tag_keys` for many paths. Without claims, it asks no other node."""
+        """Register tag keys for many paths, and return those of the database if they have changed (an extension call).
+
+        Without claims, it asks no other node.
+        """
         database = paths.stored_path(database)
         allowed: list[PathKeys] = []
         for each in claims:
@@ -204,7 +210,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         )
 
     def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
-        """Raises the error that refuses tag keys for a path."""
+        """Check that the user may register these tag keys for a path and that they are valid, and return the claim."""
         Permissions(self._node, session).check_tag_keys(path, len(keys))
         paths.check_device(".".join((path, *map(paths.node_of, keys))))
         return path, tuple(keys)
@@ -212,7 +218,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
     # -- data --------------------------------------------------------------------------------------------------------
 
     async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
-        """One row, values as text."""
+        """Write one row whose values are given as text."""
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
         if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
@@ -224,7 +230,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def insert_batch(
         self, request: structs.TSBatchInsertionReq, session: Session
     ) -> structs.TSExecuteBatchStatementResp:
-        """Write many rows of one device, given as columns. Only expired rows are refused alone."""
+        """Write many rows of one device, given as columns.
+
+        An error refuses all rows, except that expired ones fail singly.
+        """
         device, rows = self._writable(session, request), request.size
         plan = tablet_plan(
             Tablet(device, request.measurements, request.types, rows, request.timestamps, request.values)
@@ -258,7 +267,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         return answer_to_rows(rows.count, refused)
 
     async def insert_blocks(self, request: structs.InsertBlocksRequest, session: Session) -> structs.InsertBlocksAnswer:
-        """Extension: rows of many devices, as our client sends them."""
+        """Write rows of many devices, encoded as blocks by our own client (an extension call)."""
         if request.tagKeysVersion not in (None, self._node.cluster.ready_state().tag_keys.version):
             unwritten = status_of(RequestError("the tag keys have changed, so no row was written"))
             return structs.InsertBlocksAnswer(status=unwritten, refused=[], hasOtherTagKeys=True)
@@ -285,23 +294,27 @@ class ClientService(ClientCalls[structs.TSStatus]):
     def report_refusal(
         self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], code: int | None, session: Session
     ) -> None:
-        """Extension: a gateway or a subscriber adds a request to SHOW REFUSED WRITES, and to the metrics."""
+        """Add a write that a gateway or a subscriber has refused to SHOW REFUSED WRITES and the metrics (an extension
+        call).
+        """
         self._clients.report_refusal(session, causes, forwarded)
         # Each code becomes a counter, so a caller must not invent codes.
         known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
         self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
 
     def may_maintain(self, session_id: int, session: Session) -> bool:
-        """Extension: the PostgreSQL port asks whether a user may see and stop the connections of others."""
+        """Return True if the user may see and stop the queries of others (an extension call for the
+        PostgreSQL port).
+        """
         return sees_all_queries(self._node, session)
 
     async def report_job(self, session_id: int, sent: structs.JobStatus, session: Session) -> structs.TSStatus:
-        """Extension: a job enters or renews itself in the cluster's list."""
+        """Add a job to the cluster's list of jobs, or update its status there (an extension call)."""
         await record_report(self._node, session, job_status_of(sent))
         return self._success
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
-        """Delete points up to a time, included. Patterns without a match are ignored if others have one."""
+        """Delete the points up to and including a time. Patterns without a match are ignored if others have one."""
         await self._statements.change(session).delete_up_to(stored(request.paths), request.timestamp)
         return self._done
 
@@ -310,7 +323,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def execute_statement(
         self, request: structs.TSExecuteStatementReq, session: Session
     ) -> structs.TSExecuteStatementResp:
-        """Run any statement or admin command. One that parses but makes no sense is answered by 303."""
+        """Run any statement or admin command. One that parses but makes no sense gets the status code 303."""
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
             return first_reply(*await self._query(statement, request, session))
@@ -324,7 +337,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
     async def query(
         self, request: structs.TSExecuteStatementReq, left_ms: int | None, session: Session
     ) -> structs.QueryAnswer:
-        """Extension: as `executeQueryStatement`, but the query ends if the first page has all of its rows."""
+        """Run a query like `executeQueryStatement`, but close it at once if the first page has all rows (an extension
+        call).
+        """
         if left_ms is not None and (ticket := self._node.context.admission.ticket):
             ticket.limit_time(left_ms)
         query_id, answer, pages = await self._query(self._parsed_query(request, session), request, session)
@@ -374,7 +389,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
         )
 
     async def _change(self, statement: sql.Statement, text: str, session: Session) -> structs.TSExecuteStatementResp:
-        """Run a statement that is not a query. Its id is set even if it fails (docs/internals/wire/client-2020.md)."""
+        """Run a statement that is not a query.
+
+        The response has a query id even if the execution fails (docs/internals/wire/client-2020.md).
+        """
         change = await self._statements.change_for(statement, text, session)
         query_id = None if statement.is_admin else change.id
         try:

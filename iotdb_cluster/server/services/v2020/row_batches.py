@@ -26,14 +26,14 @@ _LENGTH_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class RowBatch:
-    """The request of `insertRowInBatch`."""
+    """The arguments of `insertRowInBatch`, decoded directly to blocks."""
 
     sessionId: int
     rows: RowBlocks
 
 
 def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RowBatch], int]:
-    """The request at an offset, and the offset after it.
+    """Decode the `insertRowInBatch` request at an offset, and return it with the offset after it.
 
     Raises one of `GAVE_UP` for an unusual one, also for texts that are empty, long or not ASCII.
     """
@@ -78,7 +78,7 @@ def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> 
 
 
 def node_codec(limits: Limits) -> Codec:
-    """The codec of a node, which parses the IDL files themselves. It reads `insertRowInBatch` as `RowBatch`."""
+    """Build a node's Thrift codec from the IDL files, with fast readers for `insertRowInBatch` and `insert`."""
     codec = Codec(limits, load_interface(MIRRORED_FILES[0]))
     codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
     codec.try_reader_first("insert", partial(read_row, limits.string_bytes))
@@ -104,7 +104,10 @@ _ANSWER = struct.pack(">BhBhq", Kind.STRUCT, 0, Kind.I64, 1, 0)
 def answer_to_rows(
     count: int, refused: Mapping[int, RequestError]
 ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
-    """The status of each row. If all were written, the same encoded status is repeated."""
+    """Build the response of `insertRowInBatch`, with a status per row.
+
+    If all were written, one encoded status is repeated.
+    """
     if not refused:
         return EncodedResult(_ANSWER + LIST_HEAD.pack(Kind.LIST, 2, Kind.STRUCT, count) + _WRITTEN * count + _END)
     done = status()

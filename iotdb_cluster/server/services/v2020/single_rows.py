@@ -1,4 +1,4 @@
-"""Decodes `insert`, and encodes its usual response. The codec's general way costs a tenth of such a small write."""
+"""A fast path that decodes `insert` and encodes its usual response. The general codec costs a tenth of such a write."""
 
 import struct
 
@@ -12,16 +12,18 @@ from iotdb_cluster.server.services.row_names import LIST_HEAD
 
 _FIELD = struct.Struct(">Bh")
 _HEAD = struct.Struct(">6sq3sI")
-"""The heads of the argument and of its first field, the session, the head of the device, and its length."""
+"""The start of an `insert` request: two field headers, the session id, the device's field header, and its length."""
 _BEFORE_SESSION, _BEFORE_DEVICE = _FIELD.pack(Kind.STRUCT, 1) + _FIELD.pack(Kind.I64, 1), _FIELD.pack(Kind.STRING, 2)
 _NAMES, _VALUES = ((Kind.LIST, field, Kind.STRING) for field in (3, 4))
 _TAIL = struct.Struct(">3sq2s")
-"""The head of the time, the time, and the ends of the request and of the arguments."""
+"""The end of an `insert` request: the timestamp's field header, the timestamp, and two end-of-struct bytes."""
 _BEFORE_TIME, _END = _FIELD.pack(Kind.I64, 5), b"\0\0"
 
 
 def read_row(longest: int, data: bytes, at: int, budget: Budget) -> tuple[tuple[structs.TSInsertReq], int]:
-    """The request at an offset, and the offset after it. Raises one of `GAVE_UP` for an unusual one.
+    """Decode the `insert` request at an offset, and return it with the offset after it.
+
+    Raises one of `GAVE_UP` for an unusual request.
 
     No string may have more than `longest` bytes.
     """
@@ -59,5 +61,5 @@ def encoded_status(status: structs.TSStatus) -> bytes:
 
 
 def status_result(status: structs.TSStatus) -> EncodedResult:
-    """The result of a method that returns this status."""
+    """Encode the complete result of a Thrift method that returns this status."""
     return EncodedResult(_FIELD.pack(Kind.STRUCT, 0) + encoded_status(status) + b"\0")

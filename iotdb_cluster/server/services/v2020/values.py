@@ -1,4 +1,4 @@
-"""The values of the client port of 2020: columns of `insertBatch` come in, pages of a query go out."""
+"""Converts values for the 2020 client interface: the columns of `insertBatch`, and the result pages of queries."""
 
 from collections.abc import Sequence
 
@@ -16,7 +16,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 def tablet_plan(tablet: Tablet) -> TabletPlan:
-    """The plan of `insertBatch`; raises `MalformedInput` if counts and lengths do not match."""
+    """Convert the tablet of an `insertBatch` to a plan. Raises `MalformedInput` if counts and lengths do not match."""
     tablet.check_counts()
     device, names, types, rows, times, values = tablet
     data_types = tuple([ordinal(DataType, number, "data type") for number in types])
