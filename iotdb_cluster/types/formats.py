@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from enum import Enum
 
 from iotdb_cluster.errors import ReleaseTooOld
-from iotdb_cluster.version import VERSION
 
 FORMAT_1 = 1
 """Its nodes cannot call those of later formats."""
@@ -172,5 +171,7 @@ def supports(format_number: int, feature: Feature) -> bool:
 
 def release_too_old(what: str, release: str | None = None) -> ReleaseTooOld:
     """The error for data of a later format. `release` is one that reads it, if the data says so."""
+    from iotdb_cluster.version import VERSION  # Reading the metadata of the package would slow down every client.
+
     needed = f"a release later than {VERSION}" if release is None else f"release {release} or later"
     return ReleaseTooOld(f"{what}, which release {VERSION} cannot read. Nothing is damaged: install {needed}")
