@@ -31,7 +31,9 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
-from iotdb_cluster.storage.columns.arrow_arrays import ARROW
+from iotdb_cluster.storage.columns import frames
+from iotdb_cluster.storage.columns.arrow_arrays import ARROW, NotUtf8, column_to_arrow
+from iotdb_cluster.storage.columns.values import NATIVE
 from iotdb_cluster.types.dates.datetimes import date_text
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.wording import plural
@@ -41,6 +43,10 @@ from iotdb_cluster.zone_rules import is_utc
 
 if TYPE_CHECKING:
     from pandas import DataFrame
+
+_DATA_TYPES = {kind: data_type for data_type, kind in ARROW.items()}
+_SMALL_PAGE_ROWS = 1_000
+"""Larger pages are converted by Arrow itself, which is faster for strings."""
 
 TIME = "Time"
 """The name of the column of times; the same as in JDBC."""
@@ -335,7 +341,7 @@ class Result:
         kinds = map(self._arrow_type, self.columns, self.types)
         arrays = [_arrow(column, kind) for column, kind in zip(page.columns, kinds, strict=True)]
         if self.has_time:
-            arrays.insert(0, pa.array(page.times, pa.int64()).cast(self._time))
+            arrays.insert(0, _arrow(Column(page.times), pa.int64()).cast(self._time))
         fields = [field.with_type(array.type) for field, array in zip(self.schema, arrays, strict=True)]
         return pa.table(arrays, schema=pa.schema(fields))
 
@@ -412,7 +418,20 @@ def _arrow_time(zone: tzinfo, precision: Precision) -> pa.DataType:
         return pa.timestamp(precision.value, UTC)
 
 
+def _small_arrow(column: Column, data_type: DataType) -> pa.Array:
+    """Convert a short column without `pa.array`, which imports pandas if that is installed. Raises `NotUtf8`."""
+    if data_type is DataType.TEXT:
+        texts = [text.encode("utf-8", "surrogateescape") if isinstance(text, str) else text for text in column.values]
+        values = np.array(texts, object)
+    else:
+        values = np.array(column.values, NATIVE[data_type])
+    return column_to_arrow(frames.Column(values, column.valid), data_type)
+
+
 def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
+    if len(column.values) <= _SMALL_PAGE_ROWS and kind in _DATA_TYPES:
+        with suppress(NotUtf8):  # Such a column becomes a binary one below.
+            return _small_arrow(column, _DATA_TYPES[kind])
     mask = None if column.valid is None else np.logical_not(column.valid)
     if pa.types.is_timestamp(kind):
         return pa.array(column.values, pa.int64(), mask=mask).cast(kind)

@@ -106,8 +106,7 @@ def test_a_command_imports_only_what_it_runs(node, tmp_path, arguments, shown, u
     output, errors, modules = run_and_list_modules(SHOW_MODULES, *arguments, environment=environment)
     assert shown in output + errors
     assert 1 == len(modules & COMMAND_MODULES)
-    # Arrow imports pandas, if that is installed, when `Result` converts a page.
-    assert set() == modules & (unneeded | NEVER_AT_THE_START) - ({"pandas"} if "sql" in arguments else set())
+    assert set() == modules & (unneeded | NEVER_AT_THE_START)
 
 
 @pytest.mark.slow
