@@ -11,6 +11,8 @@ from tests.upgrade.short_partitions import shorten_partitions
 
 WITHOUT_PAUSES = "BACKGROUND_WITHOUT_PAUSES"
 """With this variable, each kind of background work may run all the time."""
+QUICK_COMPARISONS = "QUICK_COMPARISONS"
+"""With this variable, the replicas are compared every few seconds."""
 
 
 def order_quickly(cells, tile_cells):
@@ -25,4 +27,6 @@ if __name__ == "__main__":
     order_quickly(cells, tile_cells=2 * cells)
     if WITHOUT_PAUSES in os.environ:
         background_time.TIME_SHARE = len(background_time.Work)
+    if QUICK_COMPARISONS in os.environ:
+        history_checks.FIRST_COMPARISON_MS = history_checks.COMPARE_AGAIN_MS = 3_000
     sys.exit(main(sys.argv[2:]))
