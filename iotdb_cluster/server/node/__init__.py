@@ -1,1 +1,1 @@
-"""One node put together: its parts, threads, ports and connections to other nodes."""
+"""Assembles one node: its parts, threads, ports and connections to other nodes."""

@@ -1,4 +1,6 @@
-"""Keeps the ballast as large as the way out of a full disk needs it (docs/internals/storage.md, "A full disk").
+"""Sizes the ballast: disk space that a node reserves, and releases to recover from a full disk.
+
+The rules are in docs/internals/storage.md, "A full disk".
 
 While the file system reports more free space than it grants, the keeper also probes how much it does grant.
 """
@@ -16,16 +18,17 @@ log = structlog.get_logger()
 CHECK_INTERVAL_MS = 1_000
 
 STEP_BYTES = 8 * MIB
-"""The ballast grows in such steps. The first one is for the log and the manifests."""
+"""The step in which the ballast grows. The first step is for the log and the manifests."""
 
 PROBE_INTERVAL_MS = 3_000
 
 PROBE_SHARE = 20
-"""Probes run for at most one part in so many of the time. They are slow where space is allocated by writing to it."""
+"""The inverse of the share of time that disk probes may take. They are slow where space is allocated by writing to it.
+"""
 
 
 def probe_bytes(reserve_mb: int) -> int:
-    """A disk that grants so much is neither full nor low."""
+    """Return the size of a disk probe. A disk that grants this many bytes is neither full nor low."""
     return DiskFloors.of_mb(reserve_mb).low_bytes + STEP_BYTES
 
 
@@ -35,12 +38,12 @@ class BallastKeeper:
         self._groups = groups
         self._ballast = ballast
         self._most_bytes = DiskFloors.of_mb(context.settings.disk_reserve_mb).way_out_bytes
-        """Writes and copies stop before they reach this half of the reserve."""
+        """The largest size of the ballast. It is the half of the disk reserve that writes and copies never reach."""
         self._check_at_ms = 0
         self._may_resize = True
-        """False while a change waits or runs, and for good on a file system that cannot keep space."""
+        """False while a resize is queued or running, and permanently on a file system that cannot reserve space."""
         self._probe_at_ms: int | None = 0
-        """None while a probe waits or runs."""
+        """The time of the next disk probe, or None while one is queued or running."""
 
     def after_turn(self, now_ms: int) -> None:
         if self._ballast.beside.is_overstated != self._context.is_disk_overstated:
@@ -86,7 +89,10 @@ class BallastKeeper:
             self._context.submit(lambda: self._resize(wanted))
 
     def _wanted_bytes(self) -> int:
-        """Enough to flush the memory, and to write all files again. So a node with little data has little ballast."""
+        """Return the ballast size that suffices to flush the memory and rewrite all files, up to the largest size.
+
+        So a node with little data has little ballast.
+        """
         needed = sum([member.store.space.flush_bytes + member.store.space.file_bytes for member in self._groups])
         steps = 1 + round(needed / STEP_BYTES)
         return min(self._most_bytes, steps * STEP_BYTES)

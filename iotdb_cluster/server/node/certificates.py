@@ -1,4 +1,4 @@
-"""The certificates of a running node."""
+"""Loads the TLS certificates of a running node, and measures how long they stay valid."""
 
 import time
 from collections.abc import Callable
@@ -11,7 +11,10 @@ from iotdb_cluster.types.status.report import CERTIFICATE_DAYS, RENEWAL_DAYS, Sa
 
 
 def node_certificates(settings: Settings) -> CheckedCertificates:
-    """Raises `StartRefused` or a `Fault`."""
+    """Load and check the node's TLS certificates.
+
+    Raises a `Fault` if one has expired or is not valid yet, which a later start may cure, and otherwise `StartRefused`.
+    """
     files = (settings.tls_ca, settings.tls_cert, settings.tls_key)
     is_caller = settings.peer_tls != "off" or settings.tls_client_certificates
     own = CheckedCertificates(*files, host=settings.local_ip, is_caller=is_caller, keeps_authority=True)
@@ -25,7 +28,9 @@ def node_certificates(settings: Settings) -> CheckedCertificates:
 
 
 def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callable[[], list[Sample]]:
-    """Measures the days until the first certificate in the node's chains expires, and until its renewal is due."""
+    """Return a function that measures the days until the first of the node's certificates expires, and is due for
+    renewal.
+    """
     # It is its own authority here: we do not know that of the HTTP clients.
     files = (settings.http_tls_cert, settings.http_tls_cert, settings.http_tls_key)
     http = CheckedCertificates(*files, host=None) if settings.http_tls_cert else None
@@ -48,6 +53,9 @@ def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callabl
 
 
 def _days_until(time_s: float) -> float:
-    """Negative after that time. Near it, rounding could make a valid certificate look expired."""
+    """Return the days until a time, negative if it has passed.
+
+    Less than a day is not rounded, because that could make a valid certificate look expired.
+    """
     days = (time_s - time.time()) / 86_400
     return days if abs(days) < 1 else round(days, 2)

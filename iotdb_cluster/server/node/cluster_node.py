@@ -99,7 +99,9 @@ class ClusterNode:
         moves: MoveSettings | None,
         metrics: Metrics | None = None,
     ) -> None:
-        """`removed` is called with the reason when the node must end for good. Without `moves`, no slots move.
+        """Assemble a node from its disk, clock, transport and other surroundings.
+
+        `removed` is called with the reason when the node must end for good. Without `moves`, no slots move.
 
         The groups share the memory limit in `store_settings`.
         """
@@ -131,14 +133,20 @@ class ClusterNode:
         self._options = StartOptions()
         self._exit = removed
         self._stays_out = False
-        """The node was removed before this start. It has no groups, and only responds to probes and to `rejoin`."""
+        """True if the node was removed before this start.
+
+        It then has no groups, and only responds to probes and `rejoin`.
+        """
         self._rejoins = False
         self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
-        """Set by `NodeProcess`, which runs the processes beside the node."""
+        """Returns the child processes that keep failing. `NodeProcess`, which runs them, sets this function."""
         self.has_gateway: Callable[[], bool] = lambda: False
-        """Also set by `NodeProcess`."""
+        """Returns True while the HTTP gateway is serving. `NodeProcess` sets this function."""
         self.watch_name: Callable[[str], str | None] = lambda name: None
-        """Describes a slow or failed look-up. Set by `NodeProcess`, which has a real resolver."""
+        """Describes a slow or failed DNS look-up of a host name.
+
+        `NodeProcess`, which has a real resolver, sets this function.
+        """
         self._end: Pending[None] = Pending()
         self._controllers = Controllers(
             self.context,
@@ -254,7 +262,10 @@ class ClusterNode:
         return self._controllers.readiness.leaderless_ms(META_GROUP if header is None else GroupId(header))
 
     def _name_troubles(self) -> tuple[str, ...]:
-        """Until a node has heard a leader, only its log may name the members."""
+        """Describe the slow or failed DNS look-ups of the other members' host names.
+
+        Until a node has heard from a leader, the members may be known only from its log.
+        """
         hosts = {node.ip for node in self.cluster.state.nodes or list(self._meta_start.hints.values())}
         names = filter(is_host_name, sorted(hosts - {self.context.me.ip}))
         return tuple(filter(None, map(self.watch_name, names)))
@@ -265,7 +276,7 @@ class ClusterNode:
     # -- the start ---------------------------------------------------------------------------------------------------
 
     def open(self, options: StartOptions) -> None:
-        """Read the directory and make its groups; raises `StartRefused` or `Corruption`."""
+        """Read the data directory, and open the node's Raft groups. Raises `StartRefused` or `Corruption`."""
         self._options = options
         self.introductions.replaces = options.replaces
         self.introductions.removes_replaced = options.removes_replaced or options.is_auto
@@ -294,7 +305,10 @@ class ClusterNode:
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=is_blind)
 
     def _stay_out(self) -> None:
-        """A platform would start a node that exits again and again."""
+        """Let a removed node run without groups, until somebody lets it rejoin.
+
+        If it exited instead, a container platform would restart it again and again.
+        """
         self._stays_out = True
         self._directory.become(self.identity.identifier)
         self.context.runtime.journal.recover()  # Turns need the log.
@@ -318,7 +332,9 @@ class ClusterNode:
             self.groups.add(member)
 
     def turn(self) -> int:
-        """Take one turn of the runtime; returns the milliseconds until the next one is due."""
+        """Run one iteration (a turn) of the node's event loop, and return the milliseconds until the
+        next one is due.
+        """
         runtime = self.context.runtime
         try:
             return runtime.turn()
@@ -345,7 +361,11 @@ class ClusterNode:
         await self._controllers.membership.run(self._end, predecessors)
 
     async def _enter_cluster(self) -> None:
-        """With `is_auto`, the node joins wherever a guard of the bootstrap would tell a person to."""
+        """Bootstrap a new cluster, or join an existing one.
+
+        With `is_auto`, a node that finds an existing cluster during its bootstrap joins it, instead of asking a person
+        to.
+        """
         parts = (self.context, self.cluster, self.introductions, self._controllers.other_clusters, self)
         joiner = Joiner(*parts, self._options)
         if self.identity.joins:
@@ -377,7 +397,10 @@ class ClusterNode:
         await SummaryKeeper(self.context, self.cluster, self.groups, self._end).run()
 
     async def order_history(self) -> None:
-        """Write old spans again as tiles; runs beside `live`, and returns soon after `end`."""
+        """Rewrite old data files so that they are sorted by series.
+
+        This runs beside `live`, and returns soon after `end`.
+        """
         await OrderingKeeper(self.context, self.cluster, self.groups, self.offered_files, self._end).run()
 
     async def compute_windows(self) -> None:
@@ -395,7 +418,7 @@ class ClusterNode:
         await run_retention(self.context.clock, time_keeper, queries, ExpiryController(*shared, self.groups), self._end)
 
     def end(self) -> None:
-        """Let `live` and the tasks beside it return soon; from any thread."""
+        """Ask `live` and the tasks beside it to return soon. Any thread may call this."""
         self._end.resolve(None)
         self.copies.end()
         for jobs in self.context.optional_jobs.values():
@@ -403,11 +426,15 @@ class ClusterNode:
         self._controllers.membership.wake()
 
     async def hand_over(self) -> None:
-        """Before a planned stop, let others lead. The node serves meanwhile."""
+        """Transfer the leadership of this node's groups to other nodes, before a planned stop.
+
+        The node serves meanwhile.
+        """
         await self._controllers.loop.stop.hand_over()
 
     def refuse_waiting_calls(self) -> None:
-        """The ports close soon. End the calls that wait for a leader, so that their callers know they had no effect.
+        """Refuse the calls that wait for a leader before the ports close, so that their callers know they had no
+        effect.
 
         Writes that are in a log or on their way to a leader go on. From any thread.
         """
@@ -480,7 +507,7 @@ class ClusterNode:
                 log.info("start_known", count=start.count)
 
     def _compare_precision(self, state: MetaState) -> None:
-        """Warn if the setting of this node differs from the cluster's unit. The cluster's unit applies."""
+        """Warn if this node's `timestamp_precision` differs from the cluster's. The cluster's unit applies."""
         if self._settings.timestamp_precision != state.precision:
             log.warning(
                 "timestamp_precision_ignored",
@@ -509,7 +536,9 @@ class ClusterNode:
         self.context.runtime.journal.use_format(number)
 
     def _note_removals(self, before: Roster, after: MetaState, *, is_news: bool) -> None:
-        """Tell the removed nodes, and the Raft core, which ignores their votes from now on."""
+        """Announce newly removed nodes to those nodes themselves, and to the Raft core, which ignores their votes from
+        now on.
+        """
         assert self.cluster.member is not None
         for identifier in sorted(after.tombstones - before.tombstones):
             gone = before.node(identifier)
@@ -528,7 +557,10 @@ class ClusterNode:
         self._controllers.membership.removed(meta_index)
 
     def rejoin(self) -> None:
-        """The files move in `close`, when nothing uses them any more. The next start then joins."""
+        """End this removed node, so that its next start joins the cluster as a new node. Raises if it was not removed.
+
+        Its files are moved aside in `close`, when nothing uses them any more.
+        """
         if not self._stays_out:
             raise RequestError(
                 f"{self.context.me} was not removed. To replace it, stop it, and run 'iotdb-cluster rejoin' there"

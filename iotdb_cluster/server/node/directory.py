@@ -75,7 +75,10 @@ class NodeDirectory:
         return logs
 
     def record_start(self) -> None:
-        """Call this last. Otherwise, refused starts would fill the list that `hello` sends."""
+        """Record this start in the node's identity file.
+
+        Call this last. Otherwise, refused starts would fill the list of starts that `hello` sends.
+        """
         self._identity.record_start(self._context.draw(0, MAX_START_RANDOM), self._address)
 
     def _make_room_for_log(

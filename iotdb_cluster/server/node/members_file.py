@@ -1,4 +1,4 @@
-"""Keeps the file `members` current, from which `network/local_node.py` tells the programs beside a node."""
+"""Keeps the file `members` up to date. Programs on the same machine read it through `network/local_node.py`."""
 
 import threading
 from pathlib import Path
@@ -18,7 +18,10 @@ RETRY_S = 60.0
 
 
 def keep_members_file(data_dir: Path, cluster: ClusterView, seen: SeenMembers, is_stopping: threading.Event) -> None:
-    """Runs in a thread of its own until the node stops."""
+    """Write the cluster's members to the file `members` whenever they change.
+
+    This runs in its own thread until the stop.
+    """
     written: tuple[Node, ...] = ()
     while not is_stopping.wait(POLL_S):
         # After a start, the node passes through earlier lists while it applies its log.

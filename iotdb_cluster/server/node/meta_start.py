@@ -1,4 +1,4 @@
-"""How a node gets its member of the meta group: from its log, by a bootstrap, or empty, in order to join."""
+"""Creates a node's member of the meta group: from its log, by a bootstrap, or empty, in order to join a cluster."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -25,7 +25,7 @@ log = structlog.get_logger()
 
 class MakeMember(Protocol):
     def __call__(self, log: RecoveredGroup | None, voters: frozenset[NodeId], /, *, bootstrapped: bool) -> None:
-        """Make the member of the meta group, and put it in the place of the present one."""
+        """Create the member of the meta group, replacing the present one."""
 
 
 class MetaStart:
@@ -49,7 +49,10 @@ class MetaStart:
         self._make_member = make_member
         self._recovered: RecoveredGroup | None = None
         self.hints: dict[NodeId, Node] = {}
-        """Addresses from seed nodes and from entries that may not be applied yet. The meta state overrides them."""
+        """Node addresses from seed nodes and from log entries that may not be applied yet.
+
+        The meta state overrides them.
+        """
 
     def open(self, meta: RecoveredGroup | None) -> None:
         """Make the member from the log, unless the node must first meet the other seed nodes."""
@@ -68,11 +71,17 @@ class MetaStart:
         return self._cluster.member is not None and self._cluster.member.raft.last_id != BEFORE_FIRST
 
     def bootstrap(self) -> Bootstrap | None:
-        """The first nodes and settings of the cluster. At a start, the log may have them before the state."""
+        """Return the first nodes and settings of the cluster, if known.
+
+        After a start, only the log may have them yet.
+        """
         return self._cluster.state.bootstrap or bootstrap_in_log(self._recovered)
 
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
-        """Bootstrap the cluster, in a turn. If a seed node has another identifier since the last call, begin again."""
+        """Create the meta group's member with the seed nodes as voters, unless the cluster is already bootstrapped.
+
+        Call this in a turn. Call it again if a seed node has changed its identifier: the member is then replaced.
+        """
         if self._cluster.state.is_bootstrapped:
             return
         self.hints = {node.identifier: node for node in initial_members}
@@ -93,7 +102,10 @@ class MetaStart:
             log.info("identifier_changed", node=str(self._context.me))
 
     async def take_new_identifier(self, among: range) -> None:
-        """Take a new identifier, because the cluster refuses this one. Does nothing once it has sent entries."""
+        """Take a new identifier, because the cluster refuses this one.
+
+        Does nothing once the cluster has sent log entries.
+        """
         await self._context.runtime.run_in_turn(partial(self._take_new_identifier, among))
 
     def _take_new_identifier(self, among: range) -> None:
@@ -117,7 +129,7 @@ class MetaStart:
         return True
 
     def _empty_meta_log(self) -> RecoveredGroup | None:
-        """The log of a node without entries, for a new member. It keeps term and vote."""
+        """Return an empty log for a new member of the meta group, with the term and the vote of the present one."""
         if self._cluster.member is None:
             return self._recovered
         return RecoveredGroup(True, self._cluster.member.raft.hard_state, BEFORE_FIRST, None, (), None)

@@ -1,4 +1,10 @@
-"""Orders the history of this node's stores by series (docs/internals/storage.md, "Ordering a span")."""
+"""Rewrites this node's older data files in the background, so that they are sorted by series.
+
+Points arrive in the order of time, so a fresh file has many series over a short time, and a query for one series over a
+year reads many files. *Ordering* rewrites the files of a past time range (a *span*) as *tiles*, which have few series
+over a long time. It is optional work: it waits for moves and copies, needs spare disk space, and replaces its input
+files only when all tiles are written. See docs/internals/storage.md, "Ordering a span".
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -34,26 +40,30 @@ T = TypeVar("T")
 IDLE_MS = 10_000
 
 ROUND_MS = 300_000
-"""The node looks for spans so often. Their files must have been there a round before, so that an import can end."""
+"""How often the node looks for spans to order. Their files must be a round old, so that an import can end first."""
 
 POLL_MS = 100
 
 DISK_SHARE = 1 / 20
-"""A span has at most so much of the free space and the data files of the node together."""
+"""The largest size of a span, as a share of the node's free space plus its data files."""
 
 TTL_SHARE = 1 / 8
-"""Expired points keep their room until most of their tile has expired. So a tile lasts at most so much of a TTL."""
+"""The longest time range of a tile, as a share of the TTL. Expired points use disk space until most of a tile expires.
+"""
 
 ROOM_FACTOR = 2
-"""A job needs room for so many times its inputs. With widened series or bands, the tiles may be larger than these."""
+"""The free disk space that a job needs, as a multiple of its inputs. Widened series or bands can make tiles larger."""
 
 
 class _Stopped(Exception):
-    """The node stops."""
+    """Raised to end the ordering when the node stops."""
 
 
 class OrderingKeeper:
-    """`run` is driven by a thread of its own. It orders one span at a time, so the groups never compete for room."""
+    """Chooses the time ranges (spans) of old files to sort by series, and rewrites them, in a thread of its own.
+
+    It orders one span at a time, so the data groups never compete for disk space.
+    """
 
     def __init__(
         self, context: Context, cluster: ClusterView, groups: DataGroups, offers: OfferedFiles, end: Pending[None]
@@ -69,10 +79,10 @@ class OrderingKeeper:
         self._takes_earlier_releases = False
         self._latest_versions: dict[DataGroupMember, int] = {}
         self._settled_versions: dict[DataGroupMember, int] = {}
-        """The next version of each store when the round before the present one began."""
+        """The next file version of each store when the previous round began. Only older files are ordered."""
 
     async def run(self) -> None:
-        """Returns soon after `end`."""
+        """Order the spans that are due, again and again. Returns soon after `end`."""
         with suppress(_Stopped):
             while True:
                 await self._pause(IDLE_MS)
@@ -80,7 +90,7 @@ class OrderingKeeper:
                     await self.order_due_spans()
 
     async def order_due_spans(self) -> None:
-        """Let the databases of all groups take turns, one span each, until none is left that may begin."""
+        """Order one span of each database in rotation, until no span is left that may begin."""
         has_worked = True
         while has_worked:
             has_worked = False
@@ -124,7 +134,11 @@ class OrderingKeeper:
         )
 
     def _ttl_limits(self, member: DataGroupMember, database: str) -> set[TtlLimit]:
-        """If all devices expire together, no time is given: the store leaves out the spans that expiry has reached."""
+        """Return the limits that the TTLs of a database put on the time range of its tiles.
+
+        If all devices expire together, a limit has no expired time: the store leaves out the spans that expiry has
+        reached.
+        """
         state = self._cluster.state
         ttls_ms = {rule: ttl_ms for rule, ttl_ms in state.ttl_rules.items() if is_prefix(database, rule)}
         if inherited := rule_for(database + BELOW, state.ttl_rules):
@@ -136,7 +150,7 @@ class OrderingKeeper:
         }
 
     def _pending_files(self, member: DataGroupMember, database: str) -> int:
-        """Spans that wait for room count, too."""
+        """Count the files of a database that are due for ordering, including those that wait for disk space."""
         with self._context.background.step(Work.ORDERING):
             spans = member.store.ordering.due_spans(database, self._limits(member, database, minds_room=False))
         return sum(len(due.unordered) for due in spans if self._takes_earlier_releases or not due.is_of_earlier_release)
@@ -157,20 +171,30 @@ class OrderingKeeper:
         return None
 
     def _must_wait(self, member: DataGroupMember) -> bool:
-        """Moves and copies count on the present files, and need the room."""
+        """Return True if ordering must wait: the node or replica is closing, or files are being moved or copied.
+
+        Moves and copies rely on the present files, and need the disk space.
+        """
         is_copying = any(each.store.history.is_copying for each in list(self._groups))
         is_moving = bool(self._cluster.state.moves.records) or member.store.files.has_splits
         return self._end.done or member.is_closed or member.store.awaited is not None or is_copying or is_moving
 
     def _must_stop(self, member: DataGroupMember, next_bytes: int) -> bool:
-        """The job never makes the disk so low that expiry stops waiting."""
+        """Return True if a running job must stop, because ordering must wait, or `next_bytes` would leave too little
+        space.
+
+        The job never makes the disk so low that expiry stops waiting for queries and pipes.
+        """
         free_bytes = self._context.disk.free_bytes() if next_bytes else member.room.free_bytes()
         return self._must_wait(member) or free_bytes - next_bytes < self._floors.expiry_wait_bytes
 
     # ---- one span
 
     async def _order(self, member: DataGroupMember, plan: OrderingPlan) -> bool:
-        """True if the new files have replaced the inputs. Otherwise the span is tried again in a later round."""
+        """Rewrite one span as tiles, and return True if they have replaced its files.
+
+        Otherwise a later round tries again.
+        """
         store, inputs = member.store, plan.choice.files
 
         def must_stop(next_bytes: int) -> bool:
@@ -195,7 +219,10 @@ class OrderingKeeper:
         return is_done
 
     async def _write(self, job: Job, member: DataGroupMember, plan: OrderingPlan) -> None:
-        """`finish` hands a failure to the store, which logs it, pauses the inputs, and keeps it for `status`."""
+        """Run the job that writes the tiles, and then finish it in a turn.
+
+        `finish` hands a failure to the store, which logs it, pauses the input files, and keeps it for `status`.
+        """
         attempt = self._optional.attempt(member.group, plan.choice.files)
         with suppress(JobFailed), self._context.background.step(Work.ORDERING), attempt:
             job.run()

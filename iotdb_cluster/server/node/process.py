@@ -68,23 +68,23 @@ from iotdb_cluster.types.status.report import ProcessReport
 log = structlog.get_logger()
 
 GRACE_S = 1.0
-"""The time for clients' calls to end by themselves when the node stops. Then those without effect are refused."""
+"""How long clients' calls get to end by themselves when the node stops. Then those without effect are refused."""
 
 CALLS_TIMEOUT_S = 1.5
-"""The time for calls that still run after that. A caller that is cut off does not know the outcome."""
+"""How long a stopping node then waits for calls that still run. A caller that is cut off does not know the outcome."""
 
 STOP_TIMEOUT_S = 1.0
-"""The time for each other part of the node to stop."""
+"""How long a stopping node waits for each of its other parts."""
 
 STOP_ALL_S = 4.5
-"""The time for everything, so that a stop takes less than 5 s."""
+"""The time limit for the whole stop, so that it takes less than 5 s."""
 
 STOP_LEAST_S = 0.2
-"""The time for a part that comes after `STOP_ALL_S` is over."""
+"""The time that a part still gets to stop after `STOP_ALL_S` is over."""
 
 
 class NodeProcess:
-    """A running node.
+    """Runs a node as a process, with its threads, ports and child processes.
 
     `show_end` is called with the reason when the node exits, unless a signal has stopped it.
     With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
@@ -278,7 +278,9 @@ class NodeProcess:
 
     @property
     def starts_again(self) -> bool:
-        """True once the node ends to go on in another way: as a removed node, or as the new one after that."""
+        """True if the process must start again after it ends: as a removed node, or as the new node that follows that
+        one.
+        """
         return self._options.is_auto and self._end.is_removal
 
     def stop(self, reason: str) -> None:
@@ -335,7 +337,7 @@ class NodeProcess:
         self._disk.close()
 
     def _drain_clients(self, timeout_s: float) -> None:
-        """Accept no more calls of clients, and let the running ones end.
+        """Accept no more calls of clients, and give the running ones `timeout_s` to end.
 
         They are not refused yet, because a call with several steps would then be carried out in part.
         """

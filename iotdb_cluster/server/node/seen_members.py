@@ -17,15 +17,18 @@ SEEN_MAX_COUNT = 256
 
 
 class SeenMembers:
-    """One thread notes members, and any thread may read `nodes`."""
+    """The list of all members that this node has seen, stored in a file.
+
+    One thread adds to it; any may read `nodes`.
+    """
 
     def __init__(self, data_dir: Path) -> None:
         self._file = data_dir / SEEN_FILE
         self.nodes = self._read()
-        """The oldest first. Replaced, not changed."""
+        """The members that were seen, oldest first. The tuple is replaced, never changed."""
 
     def note(self, members: Iterable[Node]) -> None:
-        """Raises `OSError`; the next call then tries again."""
+        """Add the members that are new, and write the file. After an `OSError`, the next call tries again."""
         new = [node for node in members if node not in self.nodes]
         if new:
             nodes = (*self.nodes, *new)[-SEEN_MAX_COUNT:]

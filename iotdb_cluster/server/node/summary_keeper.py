@@ -20,11 +20,14 @@ IDLE_MS = 10_000
 
 
 class _Stopped(Exception):
-    """The node stops, is short of memory, or has given up the replica."""
+    """Raised to abandon a summary when the node stops, is short of memory, or has given up the replica."""
 
 
 class SummaryKeeper:
-    """`run` is driven by a thread of its own. No result of a query depends on how far it has come."""
+    """Writes precomputed summaries of old data files, in a thread of its own.
+
+    Summaries only make queries faster. No result depends on how many are written.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, end: Pending[None]) -> None:
         self._context = context
@@ -33,7 +36,7 @@ class SummaryKeeper:
         self._end = end
 
     async def run(self) -> None:
-        """Let the groups take turns, one summary each. Returns soon after `end`."""
+        """Write one summary for each data group in rotation, as long as there is work. Returns soon after `end`."""
         clock = self._context.clock
         has_worked = False
         while not self._end.done:
@@ -49,7 +52,7 @@ class SummaryKeeper:
                     await self._pay(max(1, clock.now_ms() - begun_at_ms))
 
     def _count_pending(self, members: list[DataGroupMember]) -> None:
-        """The files that wait for compaction are counted here, too, because a turn has no time for that."""
+        """Count the files that wait for a summary, and those that wait for compaction, for which a turn has no time."""
         background = self._context.background
         background.note_pending(Work.SUMMARIES, sum(unsummarized_files(member.store) for member in members))
         background.note_pending(Work.FOLDS, sum(unfolded_files(member.store) for member in members))
@@ -62,7 +65,7 @@ class SummaryKeeper:
 
     @property
     def _may_write(self) -> bool:
-        """An earlier release would not start with their directory."""
+        """True once the cluster's format has summaries. An earlier release would not start with their directory."""
         return self._cluster.member is not None and supports(self._cluster.state.format, Feature.SUMMARIES)
 
     def _write_next(self, member: DataGroupMember) -> bool:
@@ -82,7 +85,10 @@ class SummaryKeeper:
         return write_next_summary(member.store, self._has_room_for, check, attempt, optional.paused(member.group))
 
     def _has_room_for(self, size: int) -> bool:
-        """A summary only saves time. So it takes nothing of the reserve, and leaves at least what a copy leaves."""
+        """Return True if the disk has enough free space for a summary of this size.
+
+        A summary only saves time. So it takes nothing of the reserve, and leaves at least as much free as a copy does.
+        """
         context = self._context
         floor_bytes = max(DiskFloors.of_mb(context.settings.disk_reserve_mb).reserve_bytes, copy_floor_bytes(context))
         return context.disk.free_bytes() - size >= floor_bytes

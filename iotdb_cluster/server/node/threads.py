@@ -16,7 +16,7 @@ log = structlog.get_logger()
 SLEEP_MAX_MS = 1_000
 
 TURNS_MAX = 2
-"""How many turns a thread runs when it brings an event.
+"""The most turns that a thread runs itself after it has posted an event.
 
 The answer of a follower often arrives while the leader syncs its log. The second turn then commits the entry.
 """
@@ -69,7 +69,7 @@ class Turns:
             self._wake_ups.put(None)
 
     def stop(self, timeout_s: float) -> bool:
-        """Take no further turn; False if the current one takes longer than `timeout_s`."""
+        """Stop running turns. Return False if the current one takes longer than `timeout_s`."""
         ends_at_ms = now_ms() + int(timeout_s * 1000)
         self._over = True
         self._wake_ups.put(None)
@@ -91,7 +91,7 @@ class Turns:
                     self._wake_ups.get(timeout=due_ms / 1000)
 
     def _take(self) -> None:
-        """Take a turn; only with `turn_lock`."""
+        """Run one turn of the runtime. The caller must hold `turn_lock`."""
         if self._over:
             return
         try:
@@ -111,7 +111,9 @@ _Queue = queue.SimpleQueue[Callable[[], None] | None]
 
 
 class Background:
-    """A thread for flushing and compaction, and one for urgent work. Work that raises ends the node.
+    """Runs background work in two threads: one for flushes and compactions, and one for urgent work.
+
+    Work that raises an exception ends the node.
 
     A thread calls `tidy_up` once it had no work for `idle_s`. If it never rests, it does so between two jobs, after
     each `busy_s`. A long series of merges would otherwise keep hundreds of megabytes that it has freed.
@@ -191,7 +193,7 @@ class Shutdown:
 
     @property
     def is_removal(self) -> bool:
-        """True if only `removed` has asked for the end. A signal counts even if it came later."""
+        """True if only `removed` has asked the node to end. A signal or a fault makes this False."""
         return self._is_removed and not self._has_other_reason
 
     def stop(self, reason: str) -> None:

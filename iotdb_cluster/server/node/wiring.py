@@ -39,7 +39,7 @@ from iotdb_cluster.types.identity import Node
 
 
 class Controllers:
-    """The parts of a node that act by themselves. This class only makes and holds them."""
+    """Creates and holds the controllers of a node: the parts that act by themselves, such as repairs and moves."""
 
     def __init__(
         self,

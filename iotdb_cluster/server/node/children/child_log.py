@@ -16,16 +16,25 @@ LINE_MAX_BYTES = 64 * 1024
 
 class _ChildLog(RotatingLog):
     def handleError(self, record: logging.LogRecord) -> None:
-        """A full disk loses lines. A traceback for each of them would only flood the node's own log."""
+        """Ignore an error in writing, as on a full disk.
+
+        A traceback for each lost line would flood the node's own log.
+        """
 
 
 def collected_stream(settings: Settings) -> IO[str] | None:
-    """Standard error, if the user looks for problems there: it has the node's own log, or it is systemd's journal."""
+    """Return standard error if it has the node's own log or is systemd's journal, and otherwise None.
+
+    Users look for problems there, so the warnings of child processes are copied to it.
+    """
     return sys.stderr if not settings.log_file or is_journal(sys.stderr) else None
 
 
 def copy_log(pipe: IO[bytes], path: Path, settings: Settings, warnings: IO[str] | None, process: str) -> None:
-    """Run until the pipe ends. A full disk must not stop the process that writes the lines."""
+    """Copy a child process's log from its pipe to a rotating file, and its warnings to `warnings`, until the pipe ends.
+
+    Errors in writing are ignored, because a full disk must not stop the child process.
+    """
     with suppress(OSError):
         path.parent.mkdir(parents=True, exist_ok=True)
     with pipe, suppress(OSError), closing(_ChildLog(path, settings, delay=True)) as file:
@@ -45,7 +54,10 @@ def _copy_warning(line: str, stream: IO[str], process: str) -> None:
 
 
 def _entry(line: str, process: str) -> tuple[int, str]:
-    """The level of a line, and the line with the name of its process. What is no event comes from a failure."""
+    """Return the log level of a child's line, and the line as JSON with the name of its process.
+
+    A line that is not a JSON log event comes from a failure, and counts as an error.
+    """
     try:
         event = json.loads(line)
         return logging.getLevelNamesMapping()[event["level"].upper()], json.dumps(event | {"process": process})

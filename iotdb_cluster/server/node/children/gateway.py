@@ -20,7 +20,10 @@ LOG_FILE = "log/gateway.log"
 
 class GatewaySupervisor(Supervisor):
     def __init__(self, settings: Settings, on_address: Callable[[str], None], time_zone: str | None = None) -> None:
-        """`on_address` is called with the address once the first gateway listens. `time_zone` is its default zone."""
+        """Prepare the supervision of the HTTP gateway, whose default time zone is `time_zone`.
+
+        `on_address` is called with the address once the first gateway process listens.
+        """
         super().__init__("gateway", settings, LOG_FILE)
         self._on_address: Callable[[str], None] | None = on_address
         self._time_zone = time_zone
@@ -43,7 +46,9 @@ class GatewaySupervisor(Supervisor):
             on_address(self._for_browsers(line))
 
     def _for_browsers(self, url: str) -> str:
-        """A browser cannot open the address that stands for all interfaces."""
+        """Return the gateway's URL for a browser: an address that stands for all interfaces is replaced
+        by `local_ip`.
+        """
         settings = self._settings
         if host_to_reach(settings.http_bind_address) == settings.http_bind_address:
             return url

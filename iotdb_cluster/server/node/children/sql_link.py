@@ -12,13 +12,16 @@ from iotdb_cluster.types.processes.sql_process import PortQuery, QueryRequest, d
 log = structlog.get_logger()
 
 TIMEOUT_S = 0.8
-"""Another node waits a second for this node's whole list."""
+"""How long to wait for the process's response. Another node waits only a second for this node's whole list."""
 RESPONSE_MAX_BYTES = 64 * 1024 * 1024
 RECEIVE_BYTES = 64 * 1024
 
 
 class SqlProcessLink:
-    """A socket pair with that process. It runs the queries of users, so its responses are untrusted. Thread-safe."""
+    """The node's connection, over a socket pair, to the process behind the PostgreSQL port. Any thread may use it.
+
+    That process runs the queries of users, so its responses are untrusted.
+    """
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
@@ -27,13 +30,16 @@ class SqlProcessLink:
         self._numbers = itertools.count(1)
 
     def connect(self, own_end: socket.socket | None) -> None:
-        """Use the socket of a process that serves, or none after its exit. The caller closes it."""
+        """Use the socket of a process that now serves, or None after its exit. The caller closes the socket."""
         with self._guard:
             self._socket = own_end
             self._received.clear()
 
     def queries(self, user: str, query_id: str, *, kill: bool) -> list[PortQuery]:
-        """`QueryRequest` explains the arguments. Like a silent node, a process that does not respond is left out."""
+        """List the queries of the PostgreSQL port, or with `kill` stop them. `QueryRequest` explains the arguments.
+
+        The list is empty if no process runs, or if it does not respond.
+        """
         ends_at_s = time.monotonic() + TIMEOUT_S
         with self._guard:
             if self._socket is None:

@@ -54,7 +54,10 @@ class SqlPortSupervisor(Supervisor):
 
     @classmethod
     def open(cls, settings: Settings, link: SqlProcessLink, tls: Tls | None) -> "SqlPortSupervisor | None":
-        """Bind `pg_port`. None if it is 0, or if the node cannot have it."""
+        """Bind `pg_port`, and return its supervisor.
+
+        Return None if the setting is 0, or if the port cannot be bound.
+        """
         if not settings.pg_port:
             return None
         if settings.pg_port == settings.http_port:
@@ -98,7 +101,9 @@ class SqlPortSupervisor(Supervisor):
         return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
 
     def _run(self, launch: Launch, key: str) -> bool:
-        """Each process gets a link of its own, so that it finds no request for an earlier one."""
+        """Run the SQL process until it exits, with a new socket pair, so that it finds no request for an earlier
+        process.
+        """
         self._link_end, other_end = socket.socketpair()
         command = [*launch.command, str(other_end.fileno())]
         descriptors = [*launch.descriptors, other_end.fileno()]
@@ -121,7 +126,10 @@ class SqlPortSupervisor(Supervisor):
             self._refuse_waiting_clients(status)
 
     def _refuse_waiting_clients(self, status: int) -> None:
-        """They would otherwise wait for as long as the process fails to start."""
+        """Send an error to the clients that wait for a connection.
+
+        They would otherwise wait while the process fails to start.
+        """
         with suppress(OSError, ValueError):  # The node stops, and has closed the port.
             while _has_connection(self._listener.fileno(), timeout_ms=0):
                 refuse(Stream(self._listener.accept()[0]), self._tls, sql_not_served(status))

@@ -9,7 +9,8 @@ from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.processes.sql_process import GSS_REQUEST, TLS_REQUEST
 
 TIMEOUT_S = 2.0
-"""Clients are refused one after the other, so a silent one delays the next by this time."""
+"""The time limit for refusing one client. Clients are refused in sequence, so a silent one delays the next this long.
+"""
 
 _HEAD = struct.Struct("!II")
 """The length and the code with which a client's first messages begin."""
@@ -27,7 +28,7 @@ def refuse(stream: Stream, tls: Tls | None, reason: str) -> None:
 
 
 def _agree_on_encryption(stream: Stream, tls: Tls | None, ends_at_s: float) -> None:
-    """Clients do not show an error that comes before this."""
+    """Answer the client's requests for TLS and GSS encryption. Clients do not show an error that comes before this."""
     unasked = {TLS_REQUEST, GSS_REQUEST}
     while (code := _next_code(stream, ends_at_s)) in unasked:
         unasked.remove(code)

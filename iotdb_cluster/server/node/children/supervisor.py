@@ -25,7 +25,7 @@ LONGEST_PAUSE_S = 30.0
 
 FAILING_EXITS = 3
 FAILING_WINDOW_S = 600.0
-"""A process keeps failing if it has exited so often within this time."""
+"""The time within which `FAILING_EXITS` exits mean that a process keeps failing."""
 
 
 class Launch(NamedTuple):
@@ -34,7 +34,7 @@ class Launch(NamedTuple):
     command: Sequence[str]
     variables: Mapping[str, str] = {}
     descriptors: Sequence[int] = ()
-    """The process inherits these."""
+    """The file descriptors that the process inherits."""
     inherited_names: Sequence[str] = ()
     """Variables of the node that the process needs, beyond those that every child inherits."""
 
@@ -51,17 +51,20 @@ class ExitHistory:
     def __init__(self, name: str) -> None:
         self._name = name
         self._exits: list[_Exit] = []
-        """Replaced, not changed."""
+        """The recent exits. The list is replaced, never changed."""
 
     def note_exit(self, status: int, now_s: float, *, has_served: bool) -> None:
         self._exits = [*self._recent(now_s), _Exit(now_s, status, has_served)]
 
     def note_serving(self) -> None:
-        """The cause of failed starts is gone. Exits after a start still count, because the next one may follow."""
+        """Record that the process serves, which clears its failed starts.
+
+        Exits after a successful start still count.
+        """
         self._exits = [each for each in self._exits if each.has_served]
 
     def failure(self, now_s: float) -> ProcessReport | None:
-        """None unless the process keeps failing."""
+        """Return a report if the process keeps failing, and otherwise None."""
         exits = self._recent(now_s)
         if len(exits) < FAILING_EXITS:
             return None
@@ -72,7 +75,7 @@ class ExitHistory:
 
 
 class Supervisor(ABC):
-    """Supervises one process, which must keep two rules.
+    """Runs one child process, and restarts it when it exits. The process must follow two rules.
 
     It prints one line when it serves. It exits when its standard input closes, so it never outlives the node.
     """
@@ -87,19 +90,22 @@ class Supervisor(ABC):
         self._guard = threading.Lock()
         self._history = ExitHistory(name)
         self.is_serving = False
-        """True from the line that the process prints until it exits."""
+        """True from when the process prints its first line, which says that it serves, until it exits."""
 
     @property
     def failure(self) -> ProcessReport | None:
-        """None unless the process keeps failing."""
+        """A report if the process keeps failing, and otherwise None."""
         return self._history.failure(time.monotonic())
 
     def start(self, key: str) -> None:
-        """Begin to supervise. With `key`, the process names the addresses of its clients to the node."""
+        """Start the thread that runs the process.
+
+        The process gets `key`, with which it may name its clients' addresses.
+        """
         threading.Thread(target=self._keep_running, args=(key,), name=self._name, daemon=True).start()
 
     def stop(self, timeout_s: float) -> None:
-        """Let the process finish its requests. Kill it if that takes longer than `timeout_s`."""
+        """Ask the process to finish its requests and exit. Kill it if that takes longer than `timeout_s`."""
         self._end.set()
         with self._guard:
             process = self._process
@@ -115,15 +121,15 @@ class Supervisor(ABC):
 
     @abstractmethod
     def _next_launch(self) -> Launch | None:
-        """Wait until the process is needed. None if it will never be."""
+        """Wait until the process is needed, and return how to start it. Return None if it will never be needed."""
 
     @abstractmethod
     def _on_serving(self, line: str) -> None:
-        """The process has printed its line."""
+        """Called when the process has printed the line which says that it serves."""
 
     @abstractmethod
     def _on_exit(self, status: int, *, has_served: bool) -> None:
-        """The process has exited, although the node goes on."""
+        """Called when the process has exited, unless the node is stopping."""
 
     def _keep_running(self, key: str) -> None:
         pause_s = FIRST_PAUSE_S
@@ -169,7 +175,11 @@ class Supervisor(ABC):
         return bool(line)
 
     def _temporary_place(self) -> dict[str, str]:
-        """On a machine without a temporary directory, the process gets an empty one in the data directory."""
+        """Return the `TMPDIR` variable for the process if the machine has no temporary directory, and otherwise
+        nothing.
+
+        The process then gets an empty directory inside the data directory.
+        """
         with suppress(FileNotFoundError):
             temporary_root()
             return {}

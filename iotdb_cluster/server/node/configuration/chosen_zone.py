@@ -1,4 +1,4 @@
-"""Tells a `time_zone` that a user has chosen from one that a program has written into the file.
+"""Distinguishes a `time_zone` that a user has chosen from one that a program has written into the configuration file.
 
 Without `http_time_zone`, REST follows only the first kind. Until 0.6.0 it used the zone of its machine whatever the
 file said, so following a default would shift the timestamps of running collectors.
@@ -14,9 +14,9 @@ from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 _INIT_MARK = "# init found {} on its machine. REST follows this setting once you change it, or delete this line."
 
 _OLD_COMMENT = "# Time zone of a session that names none."
-"""Until 0.6.0, it stood above the setting in the shipped file and in the files of `init`."""
+"""The comment that stood above `time_zone` until 0.6.0, in the shipped file and in the files of `init`."""
 _OTHER_SETTINGS = "# ==== All other settings"
-"""In a file of `init`, it follows the settings that `init` has written."""
+"""The heading that follows the settings which `init` has chosen, in a file that `init` wrote."""
 
 
 def init_mark(zone: str) -> str:
@@ -36,7 +36,9 @@ def is_default_in(file: Path, zone: str) -> bool:
 
 
 def notices_about_default(settings: Settings) -> list[str]:
-    """For a default that users may take for their choice: one of `init`, on a machine in another zone."""
+    """Return a notice if REST ignores a `time_zone` that `init` may have written, and this machine is in
+    another zone.
+    """
     now = datetime.now(UTC)
     has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()
     if has_same_clock or not settings.http_port or settings.time_zone == Settings().time_zone:

@@ -41,10 +41,10 @@ PROPERTIES_NAME = "iotdb-cluster.properties"
 ANY_NAME = (YAML_NAME, "iotdb-cluster.yml", PROPERTIES_NAME)
 
 HASH_ROUNDS_VARIABLE = "IOTDB_PASSWORD_HASH_ROUNDS"
-"""Replaces the `p` of scrypt for new password hashes. A test suite that starts many nodes sets it to 1."""
+"""The environment variable that replaces scrypt's `p` for new password hashes. Tests with many nodes set it to 1."""
 
 PID_FILE = "node.pid"
-"""In the data directory while the node serves."""
+"""The file with the process id, which exists in the data directory while the node serves."""
 
 
 ENVIRONMENT = "the environment"
@@ -54,14 +54,14 @@ ENVIRONMENT = "the environment"
 class Configuration:
     settings: Settings
     file: Path | None
-    """None if only variables describe the node."""
+    """The configuration file, or None if only environment variables describe the node."""
     notices: tuple[str, ...] = ()
     chosen: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
     """The settings that the file or a variable names, as they are given."""
     from_variables: tuple[str, ...] = ()
     """The names of the settings that come from a variable."""
     chosen_zone: str | None = None
-    """The zone of REST: `http_time_zone`, or else a `time_zone` that a user has chosen."""
+    """The time zone of the REST interface: `http_time_zone`, or else a `time_zone` that a user has chosen."""
 
     @property
     def source(self) -> str:
@@ -74,7 +74,7 @@ class Configuration:
         return f"using {', '.join(sources)}; the data is in {self.settings.data_dir}"
 
     def print_notices(self) -> None:
-        """For a command whose user does not see the log."""
+        """Print the notices as warnings, for a command whose user does not see the log."""
         for notice in self.notices:
             print_error(f"warning: {notice}")
 
@@ -113,7 +113,9 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
 
 
 def load_file(place: Path) -> Configuration:
-    """The configuration of a node that does not get the variables of this process, such as a service."""
+    """Read a node's configuration from its file, ignoring the settings in this process's environment, as a service
+    does.
+    """
     return load(place, to_start=False, environment=without_settings(os.environ))
 
 
@@ -123,12 +125,17 @@ def is_configured(directory: Path) -> bool:
 
 
 def _needs_no_file(place: Path, environment: Mapping[str, str]) -> bool:
-    """A directory that the user has named must exist, because a mistyped one would drop all settings of its file."""
+    """Return True if environment variables describe the node, and `place` has no configuration file.
+
+    A directory that the user has named must exist, because a mistyped one would drop all settings of its file.
+    """
     return describes_node(environment) and (place == CONFIGURED or os.path.isdir(place)) and not _may_have_file(place)
 
 
 def _may_have_file(place: Path) -> bool:
-    """True also for a directory that this user may not look into."""
+    """Return True if `place` is or contains a configuration file, or is a directory that this user may
+    not look into.
+    """
     is_closed = os.path.isdir(place) and not os.access(place, os.R_OK | os.X_OK)
     return is_closed or os.path.isfile(place) or bool(files_in(place))
 
@@ -157,7 +164,9 @@ def _check_unknown(environment: Mapping[str, str], *, has_file: bool) -> Iterato
 
 
 def _defaults_without_file(variables: Mapping[str, Any]) -> dict[str, Any]:
-    """A node that names neither its address nor others is a single node. Raises `StartRefused` for a missing variable.
+    """Return the defaults of `seed_nodes` and `replica_num` for a node that only environment variables describe.
+
+    A node that names neither its address nor other nodes is a single node. A missing variable raises `StartRefused`.
 
     No default stands in for the data directory, because a container would lose it. None stands in for the seed nodes
     of a machine with an address, because each of three machines would bootstrap a cluster of its own.
@@ -174,7 +183,10 @@ def _defaults_without_file(variables: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _overridden(written: Mapping[str, Any], variables: Mapping[str, Any]) -> dict[str, Any]:
-    """The variable of a secret also overrides the setting that names a file for it."""
+    """Merge the settings of the file with those of the variables, which take precedence.
+
+    The variable of a secret also overrides the setting that names a file for it.
+    """
     replaced = {f"{name}_file" for name in SECRETS if name in variables}
     return {name: value for name, value in {**written, **variables}.items() if name not in replaced}
 
@@ -203,7 +215,9 @@ def _with_paths(settings: Settings, paths: RelativePaths) -> Settings:
 
 
 def _check_leaves_no_data(settings: Settings, by_file: Settings, file: Path) -> None:
-    """Raise `StartRefused` if the variable would start this node empty, although the file leads to its data."""
+    """Raise `StartRefused` if the `data_dir` variable names an empty place, although the file's `data_dir` has the
+    data.
+    """
     if holds_node(Path(settings.data_dir)):
         return
     directory = RelativePaths(file.parent, file, []).data_directory(by_file.data_dir)
@@ -223,7 +237,10 @@ def _placeholder_notices(settings: Settings, chosen: Mapping[str, Any]) -> Itera
 
 
 def _client_password_notices(settings: Settings, environment: Mapping[str, str]) -> Iterator[str]:
-    """Whoever starts a new node with the client's variable has probably meant the password of the main account."""
+    """Yield a notice if a new node is started with a client's password variable, but with the default password.
+
+    Whoever does so has probably meant the password of the main account.
+    """
     if settings.password != Settings().password or holds_node(Path(settings.data_dir)):
         return
     for variable, setting in (("IOTDB_PASSWORD", "password"), ("IOTDB_PASSWORD_FILE", "password_file")):
@@ -265,7 +282,7 @@ def check_address(settings: Settings) -> None:
 
 
 def _loopback_of(host: str) -> str | None:
-    """The address of a host, if its name is known and stands for a loopback address."""
+    """Return the loopback address to which a host name resolves, or None if it is unknown or has another address."""
     try:
         address = str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
     except socket.gaierror:

@@ -1,4 +1,4 @@
-"""Reads the settings in the bytes of a YAML or Java properties file, as people and their editors save them.
+"""Parses the settings of a YAML or Java properties file, in the encodings and styles in which people save them.
 
 A setting's type decides how its value is read. So `password: 0123` and `time_zone: +10:00` are strings as typed.
 """
@@ -100,7 +100,10 @@ def from_properties(data: bytes, notices: list[str]) -> dict[str, Any]:
 
 
 def value_of(key: str, name: str, text: str) -> object:
-    """The value of the setting `name` in a YAML file or a variable, which spells it `key`. Raises `StartRefused`."""
+    """Convert the text of the setting `name`, from a YAML file or a variable, to its type. Raises `StartRefused`.
+
+    `key` is the setting as the user spelled it, for the error message.
+    """
     return _converted(key, name, _plain(name, text))
 
 
@@ -113,7 +116,10 @@ def _decoded(data: bytes) -> str:
 
 
 def _converted(key: str, name: str, value: str) -> object:
-    """The value in the type of the setting `name`, which the file spells `key`."""
+    """Convert a text to the type of the setting `name`.
+
+    `key` is the setting's spelling in the file, for error messages.
+    """
     kind, check = type(FIELDS[name].default), FIELDS[name].metadata["check"]
     bare = value.strip()
     if kind is int:
@@ -129,7 +135,7 @@ def _converted(key: str, name: str, value: str) -> object:
 
 
 def _plain(name: str, value: str) -> str:
-    """YAML's other spellings of booleans and numbers (`yes`, `1_000`, `0x10`) in their usual form."""
+    """Convert YAML's other spellings of booleans and numbers (`yes`, `1_000`, `0x10`) to their usual form."""
     kind: type = type(FIELDS[name].default)
     if kind is bool or name == "open_cluster_ports":
         return str(yaml.SafeLoader.bool_values.get(value.lower(), value))

@@ -17,11 +17,14 @@ from iotdb_cluster.settings import Section, Settings
 UNITS = "Units: _ms milliseconds, _s seconds, _mb MB (1,048,576 bytes), _bytes bytes."
 
 SHIPPED = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1}
-"""The file in `conf/` describes a single node, so that a clone serves as it is."""
+"""The settings of the file in `conf/`. They describe a single node, so that a fresh checkout runs as it is."""
 
 
 def as_yaml(chosen: Mapping[str, object] | None = None, *, has_default_zone: bool = False) -> str:
-    """A file with the `chosen` settings first, and the others commented out. Without any, the shipped file."""
+    """Return the text of a configuration file: the `chosen` settings, and then all others commented out.
+
+    Without `chosen`, it is the file that is shipped in `conf/`.
+    """
     if chosen is None:
         lines = ["# A single node on this machine. `make fix` generates this file from settings.py."]
         chosen = SHIPPED

@@ -7,11 +7,14 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.machine_memory import Memory
 
 _BASE_MB = 512
-"""A node and its gateway need about so much under load, however few series they have."""
+"""The memory that a node and its gateway need under load, however few series they have."""
 
 
 def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
-    """The settings whose default is too large for this memory or for the `chosen` ones, which stay themselves."""
+    """Return lower values for the settings whose defaults are too large for this machine's memory.
+
+    The settings in `chosen`, which the user has set, are left out.
+    """
     usual = Settings()
     sql_mb = memory.share_mb(4, least_mb=384, most_mb=usual.pg_memory_limit_mb)
     query_mb = memory.share_mb(16, least_mb=64, most_mb=usual.query_memory_limit_mb)

@@ -1,4 +1,4 @@
-"""Finds what the relative paths of a configuration name (docs/configuration.md, "Configuration").
+"""Resolves the relative paths in a configuration (docs/configuration.md, "Configuration").
 
 They start at the directory that the user named, also if that directory or its file is a symbolic link. Releases up to
 0.6.0 followed those links first. A node that has its data or its certificates at that earlier place keeps them.
@@ -11,11 +11,11 @@ from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 
 FROM_WORKING_DIRECTORY = ("http_tls_cert", "http_tls_key")
-"""For these settings, the earlier place is the working directory of the node."""
+"""The settings whose relative paths earlier releases resolved from the node's working directory."""
 
 
 def as_named(path: Path) -> Path:
-    """The absolute form of a path, with its links. Only the links before a `..` are followed, as the kernel does."""
+    """Make a path absolute, but keep its symbolic links. Only links before a `..` are followed, as the kernel does."""
     parts = path.absolute().parts
     if ".." not in parts:
         return Path(*parts)
@@ -24,12 +24,12 @@ def as_named(path: Path) -> Path:
 
 
 def holds_node(directory: Path) -> bool:
-    """True also for a directory that has lost its identity, but still has a log."""
+    """Return True if a directory has the data of a node: its identity file, or at least its log."""
     return any(os.path.exists(directory / name) for name in (IDENTITY_FILE, "raft"))
 
 
 class RelativePaths:
-    """The paths of one configuration. What the user should know about them is added to `notices`."""
+    """Resolves the relative paths of one configuration. What the user should know about them is added to `notices`."""
 
     def __init__(self, directory: Path, file: Path | None, notices: list[str]) -> None:
         self._directory = as_named(directory)
@@ -37,7 +37,10 @@ class RelativePaths:
         self._notices = notices
 
     def data_directory(self, value: str) -> Path:
-        """Raises `StartRefused` if both places hold a node."""
+        """Resolve `data_dir`. If a node's data is where releases up to 0.6.0 would have looked, that directory is used.
+
+        Raises `StartRefused` if both that directory and today's hold a node.
+        """
         path = _expanded("data_dir", value)
         # The links above the directory are followed once, so that changing one does not move a running node's files.
         named = self._directory.parent.resolve() / path
@@ -63,7 +66,10 @@ class RelativePaths:
         return earlier
 
     def file(self, name: str, value: str) -> Path:
-        """The file that a setting names. Its links stay, so a renewed certificate is found behind a changed link."""
+        """Resolve the path of a file setting.
+
+        Symbolic links stay, so a renewed certificate is found behind a changed link.
+        """
         path = _expanded(name, value)
         named = self._directory / path
         earlier = path.absolute() if name in FROM_WORKING_DIRECTORY else self._earlier_directory / path

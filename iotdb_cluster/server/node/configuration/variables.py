@@ -15,7 +15,7 @@ from iotdb_cluster.settings import FIELDS, SECRET_VARIABLE, Settings, check_sett
 PREFIX = "IOTDB_"
 
 OF_MAIN_ACCOUNT = ("username", "password", "password_file")
-"""The variables of these begin with `IOTDB_ROOT_`, because `IOTDB_PASSWORD` is the login of a client."""
+"""The settings whose variables begin with `IOTDB_ROOT_`, because `IOTDB_PASSWORD` is the login of a client."""
 
 OTHER_VARIABLES = frozenset(
     PREFIX + name
@@ -28,10 +28,11 @@ OTHER_VARIABLES = frozenset(
     )
     for name in names
 )
-"""The variables of clients, commands and child processes. They are no settings, and no mistakes either."""
+"""The variables of clients, commands and child processes. They are not settings, but cause no warning either."""
 
 IDENTIFYING = ("data_dir", "local_ip", "seed_nodes")
-"""Whoever sets one of these means a particular node, and not the single node in the home directory."""
+"""The settings whose variables describe a particular node, so that the single node in the home directory is not meant.
+"""
 
 MISSPELLING_SIMILARITY = 0.8
 
@@ -47,7 +48,7 @@ SETTING_OF = {variable_of(name): name for name in FIELDS}
 
 
 def describes_node(environment: Mapping[str, str]) -> bool:
-    """True if the variables stand in for a configuration file that is absent."""
+    """Return True if the environment describes a node, so that no configuration file is needed."""
     return any(environment.get(variable_of(name)) for name in IDENTIFYING)
 
 
@@ -60,7 +61,7 @@ def without_settings(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def settings_in_environment(environment: Mapping[str, str]) -> dict[str, Any]:
-    """The settings that have a variable. Raises `StartRefused`, which names the variable.
+    """Return the settings that are set by environment variables. An invalid one raises `StartRefused`, which names it.
 
     An empty variable counts as absent, because templates leave one for each value that nobody has given.
     """
@@ -93,7 +94,10 @@ def unknown_variables(environment: Mapping[str, str]) -> dict[str, str | None]:
 
 
 def _check_may_be_empty(variable: str, name: str) -> None:
-    """A password that got lost on its way must not make the well-known default valid."""
+    """Raise `StartRefused` if an empty variable is the password's.
+
+    Losing it must not make the well-known default valid.
+    """
     if name in ("password", "password_file"):
         raise StartRefused(f"{variable} is empty, so the password would be {Settings().password}: set it, or unset it")
 

@@ -1,4 +1,4 @@
-"""Checks that Python has the interpreter lock."""
+"""Checks that Python runs with the global interpreter lock (GIL)."""
 
 import sys
 
@@ -8,7 +8,7 @@ log = structlog.get_logger()
 
 
 def warn_without_lock() -> None:
-    """Caches and schemas rely on the interpreter lock."""
+    """Log a warning if Python runs without the global interpreter lock, on which the caches and schemas rely."""
     is_lock_enabled = getattr(sys, "_is_gil_enabled", None)  # Before Python 3.13, the lock is always on.
     if is_lock_enabled is not None and not is_lock_enabled():
         log.warning(

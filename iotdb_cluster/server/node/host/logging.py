@@ -61,7 +61,7 @@ def _renderers(as_text: bool, stream: TextIO) -> list[Processor]:
 
 
 class RotatingLog(RotatingFileHandler):
-    """A log file within the limits of the settings."""
+    """A log file that is rotated by the size and the number of files in the settings."""
 
     def __init__(self, path: Path, settings: Settings, *, delay: bool = False) -> None:
         max_bytes = settings.log_file_max_mb * MIB

@@ -32,7 +32,9 @@ def keep_freed_memory() -> bool:
 
 
 def return_freed_memory() -> None:
-    """Return what flushing and compaction have freed. Otherwise a node without load keeps 200 MB more than it needs.
+    """Return the memory that flushes and compactions have freed to the operating system.
+
+    Otherwise a node without load keeps 200 MB more than it needs.
 
     Under load, the next points need some of that memory again, so do not call this after each job.
     """

@@ -8,7 +8,10 @@ _PAGE = "'If an address changes' in docs/configuration.md"
 
 
 def remedy_for_missing_address(settings: Settings) -> str:
-    """A cluster knows a node by its `local_ip` for good. So only a node that nobody calls there can do without it."""
+    """Return the advice for a node that cannot listen on its address.
+
+    A cluster knows a node by its `local_ip` for good. So only a node that nobody calls there can do without it.
+    """
     if not has_run_here(settings):
         return f"correct local_ip and seed_nodes. Behind NAT, {_listen_everywhere(settings)} instead"
     if is_host_name(settings.local_ip) or settings.bind_address != settings.local_ip:
@@ -20,7 +23,10 @@ def remedy_for_missing_address(settings: Settings) -> str:
 
 
 def _listen_everywhere(settings: Settings) -> str:
-    """A port that was only for this machine stays so."""
+    """Return the advice to listen on all interfaces.
+
+    It leaves out the HTTP and PostgreSQL ports if they are on loopback.
+    """
     names = ("bind_address", "http_bind_address", "pg_bind_address")
     outer = [name for name in names if name == "bind_address" or not is_loopback(getattr(settings, name))]
     may_use_ipv6 = ":" in settings.local_ip or is_host_name(settings.local_ip)

@@ -1,4 +1,4 @@
-"""Tells systemd that the node serves, lives or stops. Implements the protocol of sd_notify."""
+"""Tells systemd that the node is ready, is alive or is stopping, by the protocol of sd_notify."""
 
 import os
 import socket

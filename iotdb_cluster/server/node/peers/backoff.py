@@ -8,14 +8,14 @@ from iotdb_cluster.errors import Unreachable
 
 FIRST_PAUSE_MS = 20
 LONGEST_PAUSE_MS = 500
-"""Well below an election time-out: a node that came back must hear its leader before it campaigns."""
+"""The longest pause. It is well below an election timeout, so a returning node hears its leader before it campaigns."""
 
 _TIME = re.compile(r"\d+ ms")
-"""Durations in error messages. They vary a little each time, so comparisons ignore them."""
+"""Matches the durations in error messages. They vary a little each time, so comparisons ignore them."""
 
 
 class Backoff:
-    """The pause for one address. It doubles after each failure, up to a limit.
+    """The exponential backoff for connecting to one address. The pause doubles after each failure, up to a limit.
 
     The actual pause is random, between half and all of it. All connections to an address share it, so a dead node costs
     few attempts.

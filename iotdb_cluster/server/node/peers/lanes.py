@@ -1,4 +1,4 @@
-"""Calls to other nodes without a waiting caller. Each lane has its own thread, connection and order."""
+"""Sends calls to other nodes without a waiting caller, through *lanes*: queues with their own thread and connection."""
 
 import os
 import select
@@ -23,10 +23,10 @@ from iotdb_cluster.types.identity import Node
 log = structlog.get_logger()
 
 QUEUE_MAX_COUNT = 1_000
-"""The queue of one lane. If it is full, a call fails at once."""
+"""The most calls in the queue of one lane. If it is full, a call fails at once."""
 
 IDLE_S = 30.0
-"""A lane without calls for this time ends its thread and connection."""
+"""The time without calls after which a lane ends its thread and its connection."""
 
 LOOK_MS = 1_000
 """How late a lane may notice that the time of a call is over."""
@@ -36,16 +36,19 @@ LaneKey = tuple[Node, Port, tuple[Lane, int]]
 
 @dataclass(slots=True)
 class QueuedCall:
-    """`build` makes the call when it is sent; `on_done` gets the result or the error."""
+    """A call to another node that waits in a lane.
+
+    `build` creates it when it is sent; `on_done` gets the result or error.
+    """
 
     build: Callable[[], Invocation]
     timeout_ms: int
     ends_at_ms: int
-    """The end of its first timeout, which includes its time in the queue."""
+    """The time at which the call's first timeout ends. Its time in the queue counts."""
     on_done: Callable[[Any], None]
     on_progress: OnProgress | None = None
     begun: BegunCall | None = None
-    """Set once it was sent."""
+    """The call in progress, or None until it was sent."""
 
     def done(self, result: Any) -> None:
         """Report the outcome. An error in the callback is logged, and does not end the lane."""
@@ -228,7 +231,7 @@ class Lanes:
         return Busy(f"{QUEUE_MAX_COUNT} calls wait in {lane.thread.name}")
 
     def retire(self, lane: _LaneThread) -> bool:
-        """True if this idle lane may end; False if a new call was queued meanwhile."""
+        """Remove an idle lane and return True, or return False if a new call was queued meanwhile."""
         with self.guard:
             if not lane.is_empty():
                 return False

@@ -28,27 +28,27 @@ CONNECT_TIMEOUT_MS = 2_000
 """Maximum time to connect, even if the call itself may take longer."""
 
 HEARTBEAT = "sendHeartBeat"
-"""Only this call measures the network. Others may wait for a disk, too."""
+"""The only call whose duration is recorded as a network round trip. Others may also wait for a disk."""
 
 SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
-"""The services of our nodes, which extend the mirrored ones."""
+"""The Thrift service on each port of our nodes. They extend those of IoTDB 0.10."""
 
 
 class PeerConnection(ThriftClient):
     peer: Introduction
     idle_since_ms = 0
     greeting_ends_at_ms = 0
-    """The greeting has its own time, because the first look-up of a name may use up that of the call."""
+    """The deadline for the handshake. It is separate, because the first DNS look-up may use up the time of the call."""
 
 
 @dataclass
 class Connector:
-    """Opens the connections of lanes and of waiting callers. Thread-safe."""
+    """Opens authenticated connections to other nodes, for lanes and for waiting callers. Any thread may call it."""
 
     codec: Codec
     secret: bytes
     introductions: Callable[[], Introductions]
-    """A function, because the node is created after its transport."""
+    """Returns the node's `Introductions`. It is a function because the node is created after its transport."""
     now_ms: Callable[[], int]
     draw: Callable[[int, int], int]
     round_trips: Callable[[str], Durations]
@@ -59,9 +59,9 @@ class Connector:
     _backoffs: dict[tuple[Node, Port], Backoff] = field(default_factory=dict)
 
     def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
-        """Connect, unless it is too early for another attempt; raises `Unreachable`.
+        """Connect to a node's port. Raises `Unreachable` on a failure, or if it is too early for another attempt.
 
-        This may end after `ends_at_ms`. Keep the connection for the next call then.
+        This may return after `ends_at_ms`. The caller should then keep the connection for the next call.
         """
         if self.is_closed:
             raise Unreachable(f"this node stops; {to} was not called")

@@ -20,7 +20,7 @@ from iotdb_cluster.types.introduction import Introduction
 log = structlog.get_logger()
 
 IDLE_MAX_COUNT = 32
-"""Idle connections that are kept for one port of one node."""
+"""The most idle connections that are kept for one port of one node."""
 
 IDLE_MS = 60_000
 
@@ -28,7 +28,10 @@ Place = tuple[Node, Port]
 
 
 class PeerTransport:
-    """Thread-safe. `send` uses lanes; `call` runs in the thread that waits for it, on a pooled connection."""
+    """Sends calls to other nodes over sockets. Any thread may call it.
+
+    `send` queues a call in a lane. `call` runs in the thread that waits for it, on a pooled connection.
+    """
 
     def __init__(self, connector: Connector, lane_idle_s: float = IDLE_S) -> None:
         self._connector = connector
@@ -102,7 +105,10 @@ class PeerTransport:
     def _send_on_idle_or_new(
         self, place: Place, method: str, arguments: tuple[Any, ...], ends_at_ms: int, on_progress: OnProgress
     ) -> tuple[PeerConnection, int]:
-        """Send on an idle connection. If it turns out to be closed, nothing was sent, so try another one."""
+        """Send a call on an idle connection, or on a new one. Return the connection and the call's sequence id.
+
+        If an idle connection turns out to be closed, nothing was sent, so another one is tried.
+        """
         while (connection := self._take_idle(place)) is not None:
             if self._connector.is_outdated(connection):
                 connection.close()

@@ -12,7 +12,10 @@ def job_reports(state: MetaState, time_ns: int) -> tuple[JobReport, ...]:
 
 
 def _job_report(job: Job, precision: Precision, time_ns: int) -> JobReport:
-    """A text is included only if a problem quotes it, because clients ask for reports often."""
+    """Build the report of one job.
+
+    Its texts are included only if it has a problem, because clients ask for reports often.
+    """
     status, now_ms = job.status, time_ns // 1_000_000
     troubles = job.troubles(now_ms)
     drop = status.last_drop if JobTrouble.DROPPING in troubles else None

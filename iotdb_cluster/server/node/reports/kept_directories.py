@@ -6,11 +6,11 @@ from iotdb_cluster.storage.timeseries.parquet.aside import ASIDE_DIRECTORY
 from iotdb_cluster.types.disk import DirectorySize, Disk
 
 MEASURE_EVERY_MS = 60_000
-"""An earlier node may have left years of files, and reports are frequent."""
+"""How long the measured sizes are reused. An earlier node may have left years of files, and reports are frequent."""
 
 
 class KeptDirectories:
-    """`left-*` and `damaged`. For any thread."""
+    """Measures the directories `left-*` and `damaged`, which only a person deletes. Any thread may call it."""
 
     def __init__(self, disk: Disk, clock: Clock, low_bytes: int) -> None:
         self._disk = disk
@@ -20,7 +20,10 @@ class KeptDirectories:
         self._measure_at_ms = 0
 
     def sizes(self) -> dict[str, DirectorySize]:
-        """Return their sizes by name, if the disk is low. A deleted directory is left out at once."""
+        """Return the size of each kept directory by name, or nothing unless the disk is low.
+
+        A deleted one is left out at once.
+        """
         if self._disk.free_bytes() >= self._low_bytes:
             return {}
         names = list(filter(self._disk.exists, [*earlier_nodes(self._disk), ASIDE_DIRECTORY]))

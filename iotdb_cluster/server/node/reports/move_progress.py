@@ -1,4 +1,4 @@
-"""Follows the moves for the report of a node, so that a long move does not look like a fault."""
+"""Tracks the progress of slot moves for the report of a node, so that a long move does not look like a fault."""
 
 from dataclasses import dataclass
 
@@ -11,7 +11,7 @@ from iotdb_cluster.types.identity import GroupId, LogIndex
 
 CHECK_MS = 1_000
 AFTER_MOVE_MS = 3 * CHECK_MS
-"""By this time after the end of a move, a replica has heard that its install is committed."""
+"""The time after the end of a move by which a replica has heard that its install is committed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class SeenMove:
     new_bytes: int
     advanced_at_ms: int
     lacks_room: bool
-    """The disk of this node is too full to copy the files of the move, or to divide them."""
+    """True if the disk of this node is too full to copy the files of the move, or to split them."""
 
 
 class MoveProgress:
@@ -32,7 +32,7 @@ class MoveProgress:
         self._copies = copies
         self._check_at_ms = 0
         self.moves: dict[int, SeenMove] = {}
-        """By number. A new move is missing for up to `CHECK_MS`."""
+        """The state of each move, by its number. A new move is missing for up to `CHECK_MS`."""
 
     def after_turn(self, now_ms: int) -> None:
         if now_ms < self._check_at_ms:
@@ -74,7 +74,7 @@ class MoveTargets:
         self._known_commits: dict[GroupId, LogIndex] = {}
 
     def may_lag(self, group: GroupId) -> bool:
-        """For any thread."""
+        """Return True if this node's replica of a group may be behind because of a move. Any thread may call this."""
         return group in self._targeted_at_ms
 
     def after_turn(self, now_ms: int) -> None:
@@ -96,7 +96,10 @@ class MoveTargets:
         }
 
     def _caught_up(self) -> set[GroupId]:
-        """The replicas that have all that was committed at the last check. While clients write, few have more."""
+        """Return the groups whose replica has applied all that was committed at the last check.
+
+        While clients write, few replicas have applied everything that is committed now.
+        """
         earlier = self._known_commits
         self._known_commits = {
             member.group: member.raft.known_commit_index if member.raft.leader is not None else 0

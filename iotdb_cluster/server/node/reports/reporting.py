@@ -59,10 +59,10 @@ from iotdb_cluster.version import VERSION
 from iotdb_cluster.zone_rules import rules_version
 
 _UNEVEN = 0.7
-"""Nodes are uneven if one holds less than this part of what another one holds."""
+"""The ratio of the smallest to the largest node's share of the data below which the nodes count as unbalanced."""
 
 _STOP_MS = 3_000
-"""A node that is told to stop answers probes for at most so long."""
+"""The longest time for which a node that is told to stop still responds to probes."""
 
 SLOW_APPEND_SHOWN_MS = 60_000
 
@@ -81,7 +81,7 @@ def node_report(
     reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
 ) -> Report:
-    """Build the fields that must be computed. `ClusterNode.report` adds those that its controllers have ready.
+    """Build a node's report with the fields that must be computed. `ClusterNode.report` adds the others.
 
     Entries are applied while the report is built. Callers rely on it to contain everything up to the `last_applied`
     that it states, so these indexes are read before any state.
@@ -127,7 +127,7 @@ def _link_reports(reachability: Reachability, members: list[RaftMember], now_ms:
 
 
 def _process_report(context: Context, introductions: Introductions) -> Report:
-    """What a node knows without a cluster: its settings, its disk and its load."""
+    """Build the part of the report that a node knows without a cluster: its settings, its disk and its load."""
     settings = context.settings
     disk = context.disk
     return Report(
@@ -255,7 +255,7 @@ def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
 
 
 def _with_advice(report: Report) -> Report:
-    """If the nodes are uneven, advise spreading each database that has a region above a group's even share."""
+    """If the nodes are unbalanced, add the advice to spread each database that has too much data in one group."""
     shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
     if report.change or min(shares) >= _UNEVEN * max(shares):
         return report
@@ -288,7 +288,10 @@ def _failed_compactions(groups: DataGroups, now_ms: int) -> Iterator[FailedJobRe
 
 
 def _paused_jobs(context: Context, groups: DataGroups, now_ms: int) -> Iterator[FailedJobReport]:
-    """Report optional jobs only during their pauses. So two power cuts by chance raise no lasting alarm."""
+    """Yield a report for each kind of optional job that is paused after a failure.
+
+    Failures are reported only during their pauses, so two power cuts by chance raise no lasting alarm.
+    """
     for member in groups:
         for work, jobs in context.optional_jobs.items():
             paused = [job for path, job in jobs.paused(member.group).items() if member.store.files.has_file(path)]
@@ -400,11 +403,14 @@ def _group_report(
 
 
 def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability) -> set[NodeId]:
-    """The peers that have stayed off since they were told to stop. Before format 5, they go on and may catch up."""
+    """Return the peers that have stayed off since they were told to stop.
+
+    Before format 5, they go on and may catch up.
+    """
     return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
 
 
 def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:
-    """Leave out the addresses of nodes that were removed."""
+    """Return the entries whose address belongs to a present member, or all if no members are known yet."""
     members = {address_text(node.meta_address) for node in state.nodes}
     return {address: text for address, text in by_address.items() if address in members or not members}

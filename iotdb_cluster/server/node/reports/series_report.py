@@ -1,4 +1,4 @@
-"""Tells how much memory the series of a node take, and where they are."""
+"""Reports how much memory the series of a node take, and below which paths most of them are."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ _MOST_PATHS = 3
 
 
 def series_bytes(groups: DataGroups, tag_keys: TagKeys) -> int:
-    """What counts against `series_memory_limit_mb`."""
+    """Return the memory of a node's series and tag keys, which counts against `series_memory_limit_mb`."""
     return sum([member.store.schema.series_bytes for member in groups]) + tag_keys.size_bytes
 
 
@@ -52,7 +52,7 @@ def _crowded_path(crowd: Crowd, tag_keys: TagKeys) -> CrowdedPath:
 
 
 def series_samples(report: SeriesReport) -> Iterator[Sample]:
-    """The metrics need no login, so they name the key of a tag, but no path."""
+    """Yield the metrics about series. They name tag keys but no paths, because the metrics need no login."""
     yield Sample("series", {}, report.count)
     yield Sample("series_memory_bytes", {}, report.size_bytes)
     yield Sample("series_memory_limit_bytes", {}, report.limit_bytes)
