@@ -80,7 +80,7 @@ class GroupState:
 
     @property
     def kept_index(self) -> LogIndex:
-        """The index of the last entry that this member must never drop. After a start, it exceeds `commit_index`."""
+        """The index of the last entry that this member must never drop. After a start, it may exceed `commit_index`."""
         return max(self.commit_index, self._stored_commit_index)
 
     @property
@@ -123,9 +123,7 @@ class GroupState:
 
     @property
     def voting_position(self) -> EntryId:
-        """The log position that elections compare: the last entry, or an earlier replica's last entry if that is
-        newer.
-        """
+        """The log position that elections compare: the last entry, or that of an earlier replica if newer."""
         return self.log.last_id if self.mark is None else max(self.log.last_id, self.mark.last)
 
     @property

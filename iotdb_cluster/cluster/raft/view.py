@@ -120,7 +120,7 @@ class RaftView:
 
     @property
     def has_heard_leader(self) -> bool:
-        """True once this member has heard from a leader since its start."""
+        """True once this member has heard from a leader since its start. Until then, it treats all reads as strong."""
         return self._watch.has_heard_leader
 
     @property

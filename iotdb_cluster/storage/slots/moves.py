@@ -328,9 +328,7 @@ class GroupSlots:
         return all(state.move == move.number and state.step is MoveStep.INSTALL for state in states)
 
     def after(self, step: MoveStep, move: int, slots: Iterable[Slot]) -> tuple["GroupSlots", tuple[Slot, ...]]:
-        """Return the state after a step of a move, and the slots on which the step had an effect, in ascending
-        order.
-        """
+        """Return the state after a step of a move, and the sorted slots on which the step had an effect."""
         changed: dict[Slot, SlotState] = {}
         known, last, state = self.known, NEVER_HELD, NEVER_HELD.after(step, move)
         for slot in sorted(slots):

@@ -1,4 +1,4 @@
-"""The history of one store, as copies and comparisons between replicas need it."""
+"""Describes the stored data of one store by periods and checksums, for copies and comparisons between replicas."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -27,14 +27,20 @@ from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 RECENT_DELETIONS = 128
-"""So many deletions are remembered for replicas that have missed them. Every job writes them with the catalog."""
+"""The number of deletions that are remembered for replicas that have missed them.
+
+Every job writes them with the catalog.
+"""
 
 MEMORY_SPANS = 64
-"""The times of the rows in memory are told as at most so many spans."""
+"""The maximum number of time ranges by which the rows in memory are described."""
 
 
 def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple[Deletion, ...]:
-    """Those of the flush after `manifest`. Each expiry replaces the one before it, so expiries displace few others."""
+    """Return the recent deletions that the next flush after `manifest` records.
+
+    Each expiry replaces the one before it, so expiries displace few other deletions.
+    """
     new = [deletion for deletion in deletions if deletion.number >= manifest.next_deletion]
     if not new:
         return manifest.recent_deletions
@@ -55,11 +61,11 @@ class PresentDatabase:
     expiry_times: frozenset[int]
 
     def periods_from(self, time: int) -> Iterator[Period]:
-        """See `periods_from` in history/periods.py."""
+        """Yield the database's periods from `time` on, as `periods_from` in history/periods.py does."""
         return periods_from(self.files, deletions_of(self.owner.path, self.all_deletions), time)
 
     def periods_within(self, first: int, last: int) -> list[Period]:
-        """The periods with files in a time range. Further deletions hide their points outside of it."""
+        """Return the periods with files in a time range, with extra deletions that hide all points outside of it."""
         path = self.owner.path
         files = self.files.between(first, last)
         number = max([self.next_deletion, *(file.clean + 1 for file in files)])
@@ -67,17 +73,20 @@ class PresentDatabase:
         return list(periods_of(files, [*deletions_of(path, self.all_deletions), *outside]))
 
     def has_only_got_rows_since(self, earlier: "PresentDatabase") -> bool:
-        """True if each entry since then has left the database as it was, or added rows that are still in memory."""
+        """Return True if the only changes since the `earlier` state are new rows that are still in memory."""
         is_same = self.owner is earlier.owner and self.files is earlier.files
         is_widened = self.widened.of_device != earlier.widened.of_device
         return is_same and self.next_deletion == earlier.next_deletion and not is_widened
 
     def has_rows_in_memory(self, first: int, last: int) -> bool:
-        """True if one of `memory_spans` reaches into a time range."""
+        """Return True if rows in memory may lie in this time range, judging by `memory_spans`."""
         return any(since <= last and first <= until for since, until in self.memory_spans())
 
     def memory_spans(self) -> list[Span]:
-        """Ascending spans with all times in memory. They leave out the longest gaps, so late rows hide little."""
+        """Return ascending time ranges that cover all rows in memory.
+
+        They leave out the longest gaps, so that a few late rows cover little time.
+        """
         of_parts = [part.rows.times if isinstance(part, MemoryBlock) else part.times for part in self.memory]
         times = np.unique(np.concatenate([np.zeros(0, TIME), *of_parts], dtype=TIME))
         if not len(times):
@@ -91,7 +100,10 @@ class PresentDatabase:
 
 
 class StoreHistory:
-    """Gives the periods of a store their checksums. For any thread, but only `present` is quick enough for a turn."""
+    """Provides a store's periods, their checksums, and the disputes with other replicas about them.
+
+    Any thread may call it, but only `present` is quick enough for a turn.
+    """
 
     def __init__(self, place: StoreDirectory, state: StoreState, unpin: Callable[[Sequence[Pin]], None]) -> None:
         self._place = place
@@ -115,16 +127,19 @@ class StoreHistory:
         return PeriodChecksums(self._place, self.cache, database, widened)
 
     def staged_checksums_of(self, directory: str, database: str, widened: WidenedSeries) -> PeriodChecksums:
-        """For files that were fetched into another directory."""
+        """Return the source of period checksums for a database's files that were fetched into another directory."""
         place = StoreDirectory(self._place.disk, directory, self._place.settings)
         return PeriodChecksums(place, self.cache, database, widened)
 
     def place_at(self, directory: str, file_format: int) -> StoreDirectory:
-        """For a job that writes files for this store into another directory."""
+        """Return a `StoreDirectory` for a job that writes this store's files into another directory."""
         return StoreDirectory(self._place.disk, directory, replace(self._place.settings, format=file_format))
 
     def unknown_ranges(self, manifest: Manifest) -> tuple[UnknownRange, ...]:
-        """The time ranges of a snapshot of this store for which it is no source. Every offer names them."""
+        """Return the time ranges that others must not copy from this store, because they are damaged or outvoted.
+
+        Every offer of a snapshot names them.
+        """
         outvoted = [
             UnknownRange(database.path, span.first, span.last, UnknownCause.OUTVOTED)
             for database in manifest.databases
@@ -142,7 +157,10 @@ class StoreHistory:
         return ranges
 
     def present(self, path: str) -> PresentDatabase | None:
-        """None if the database is not here. Its files may be removed at any time, unless `pinned` has given it."""
+        """Return the present state of a database, or None if it is not here.
+
+        Its files may be removed at any time. Use `pinned` to keep them.
+        """
         with self._state.lock:
             return self._present(path)
 

@@ -1,4 +1,4 @@
-"""Begins the background jobs of a store, and gives their results effect. The work itself is in `jobs/`."""
+"""Starts the background jobs of a store, and applies their results. The work itself is in `jobs/`."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -47,7 +47,7 @@ _DELETES_IN_MEMORY = 256
 """The store asks for a flush after this many deletes."""
 
 _SURVEY_ROOM_BYTES = 16 * MIB
-"""With less room, a survey leaves its facts to the catalog of the next job."""
+"""The free disk space that a survey needs to save its results. With less, the next job's catalog saves them."""
 
 
 class StoreJobs:
@@ -74,12 +74,12 @@ class StoreJobs:
         self._history = history
         self._submit = submit
         self.memtable_limit_bytes = files.place.settings.memtable_limit_bytes
-        """May be changed at any time."""
+        """The size of the points in memory at which the store wants a flush. It may be changed at any time."""
         self.swept_version = 0
-        """The files from before the last `begin_sweep` have lower versions."""
+        """The file version at the last `begin_sweep`. All files from before that sweep have lower versions."""
         self._job: Job | None = None
         self._compacted: Choice | None = None
-        """That of the running job, if it is a compaction."""
+        """The files that the running job has chosen, if it is a compaction."""
         self._is_flush_requested = False
         self._chooser = Chooser(files.place.settings, files.access.cached_index)
         self._compaction_room = inf
@@ -107,7 +107,10 @@ class StoreJobs:
         self._state.deletions = DeletionList((*manifest.deletions, *later))
 
     def remember_checksums(self, widened: WidenedSeries, database: str, written: FileChecksums, files: FileSet) -> None:
-        """A proof has read these files, so copies and comparisons need not. For the thread of a job."""
+        """Save the checksums that a job has computed while verifying its new files. A job's thread calls this.
+
+        Copies and comparisons then need not read these files.
+        """
         if supports(self._files.place.settings.format, Feature.PERIOD_CHECKSUMS):
             self._history.checksums_of(database, widened).remember_proved(written, files)
 
@@ -117,7 +120,10 @@ class StoreJobs:
         self._is_flush_requested = True
 
     def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
-        """True if no job runs, and memory is full, a flush was requested, or it would free more than `worth_bytes`.
+        """Return True if a flush should begin now.
+
+        That is so if no job runs, and memory is full, or a flush was requested, or it would free more than
+        `worth_bytes`.
 
         Requests and free disk space count only with `has_time`. A damaged catalog is always worth a flush.
         """
@@ -211,7 +217,7 @@ class StoreJobs:
     def _undo_flush(
         self, task: FlushTask, owners: Mapping[str, Database], unflushed: Unflushed, failure: JobFailed
     ) -> None:
-        """Go on as if the flush had never begun. `covered` has not changed, so the log keeps its entries."""
+        """Restore the state from before a failed flush. `covered` has not changed, so the log keeps its entries."""
         self._state.thaw(unflushed)
         for database in task.databases:
             owners[database.path].deleted_spans += database.deleted_spans
@@ -223,18 +229,21 @@ class StoreJobs:
     # -- compaction
 
     def begin_sweep(self) -> None:
-        """Let the next folds and orderings take the late and deleted points that are too few for other times."""
+        """Start a sweep, the periodic pass in which compaction and ordering lower their thresholds.
+
+        They then also take late and deleted points that are otherwise too few.
+        """
         self._chooser.begin_sweep(self._space.file_bytes)
         self.swept_version = self._files.next_version
 
     def is_compacting(self, database: str, first: int, last: int) -> bool:
-        """True if the running job replaces files with some of these times."""
+        """Return True if the running compaction replaces files of the database that overlap this time range."""
         if self._compacted is None or self._compacted.database != database:
             return False
         return any(file.min_time <= last and first <= file.max_time for file in self._compacted.files)
 
     def reserve(self, files: Iterable[DataFile]) -> None:
-        """Let compaction leave these files alone, in place of those that were reserved before."""
+        """Keep compaction away from these files. They replace the files that were reserved before."""
         self._reserved_paths = frozenset(file.directory_path for file in files)
 
     def begin_compaction(
@@ -272,7 +281,7 @@ class StoreJobs:
         return job
 
     def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> Job | None:
-        """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`.
+        """Begin a compaction that only frees the space of deleted points, or return None; see `Reclaimer`.
 
         The job stops without an effect before a write that is larger than `room_bytes`.
         """
@@ -291,12 +300,15 @@ class StoreJobs:
         return self._begin_chosen(choice, should_stop)
 
     def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
-        """Raise like `own_files` while these buckets of databases share files with others. For any thread."""
+        """Raise `Busy` while these buckets of databases share files with other buckets. Any thread may call this.
+
+        It raises `DiskNearlyFull` instead if the disk lacks the space to split such a file.
+        """
         if any(parts.values()):
             own_files(self._files.catalog.files, parts, self._compaction_room)
 
     def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
-        """The space that deleted points still take, and why. For any thread."""
+        """Yield the disk space that deleted points still take, with the reasons. Any thread may call this method."""
         with self._state.lock:
             databases = list(self._state.databases.values())
         unusable = self._files.place.health.unusable
@@ -351,7 +363,7 @@ class StoreJobs:
         return job
 
     def pause(self, choice: Choice, failure: JobFailed) -> None:
-        """Keep the next jobs away from the inputs of one that has failed."""
+        """Pause the input files of a failed job, so that the next jobs leave them alone."""
         inputs = [file.directory_path for file in choice.files]
         self._health.failed_jobs.note(inputs, failure.message)
         log.error("compaction_failed", directory=self._files.place.directory, files=inputs, reason=failure.message)

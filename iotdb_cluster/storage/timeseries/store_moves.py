@@ -1,4 +1,4 @@
-"""The slot moves of one store: staged files, and installed files that no manifest names yet.
+"""Tracks the slot moves into one store: their staged files, and installed files that no manifest names yet.
 
 An installed move is only in memory, but its files are durable and its entry is in the log. After a crash, the replay of
 the entry finds the files again. The first manifest that covers the entry names them. The other files of a move are
@@ -44,14 +44,17 @@ from iotdb_cluster.types.paths import is_prefix
 
 @dataclass(frozen=True, slots=True)
 class MoveOffer:
-    """The content of a move, and its files, which stay in the source's directory until `release`."""
+    """What a source store offers for a move: the content, and a snapshot that keeps its files until `release`."""
 
     content: MoveContent
     snapshot: StoreSnapshot
 
     @classmethod
     def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
-        """Raises `Busy` while the buckets share files with others."""
+        """Build the offer for some databases or buckets of a snapshot.
+
+        Raises `Busy` while the buckets share files with other buckets.
+        """
         own = own_files(snapshot.manifest.files, parts).__contains__
         content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)
         databases = tuple(
@@ -62,9 +65,10 @@ class MoveOffer:
 
 
 def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
-    """The files of some buckets of databases. Raise `Busy` if one of them has other buckets, too.
+    """Return the files that hold these databases or buckets. Raises `Busy` if one also holds other buckets.
 
-    Raise `DiskNearlyFull` if it is larger than `room`. It will not be split, so the move should take another source.
+    Raises `DiskNearlyFull` if such a file is larger than `room`. It will not be split then, so the move should take
+    another source.
     """
     found = set()
     for file in (file for file in files if file.database in parts):
@@ -95,7 +99,7 @@ def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> W
 
 
 def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
-    """The moved databases that are to be installed. Drop those of the store that they replace.
+    """Return the moved databases that should be installed, and drop the store's older ones that they replace.
 
     Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
     the purge of the leftover would delete points of the newer one.
@@ -111,7 +115,10 @@ def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> li
 
 
 def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFacts | None]) -> TranslatedMove:
-    """A survey will count the rows that the deletions of the move hide."""
+    """Return the move with the known facts attached to each file.
+
+    The rows that the move's deletions hide are left for a survey to count.
+    """
 
     def completed(file: DataFile) -> DataFile:
         file = replace(file, facts=facts[file.database, file.digest])
@@ -122,7 +129,10 @@ def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFact
 
 
 class StoreMoves:
-    """The moves of one store. Other threads than the runtime's may only stage and prepare files."""
+    """Stages, verifies and installs the files of moves into one store.
+
+    Threads other than the runtime's may only stage and prepare files.
+    """
 
     def __init__(self, place: StoreDirectory) -> None:
         self._place = place
@@ -133,7 +143,10 @@ class StoreMoves:
         self._facts: dict[int, dict[tuple[str, bytes], FileFacts | None]] = {}
         """For each move, the facts of the files that were verified since the start, by database and digest."""
         self._checksums: dict[int, ChecksumCache] = {}
-        """For each move, those of its staged files. They are never saved. The store's own cache would forget them."""
+        """For each move, the cached checksums of its staged files.
+
+        They are never saved, and the store's own cache would forget them.
+        """
         self._installed: dict[str, tuple[DataFile, LogIndex]] = {}
         """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
         """
@@ -153,9 +166,9 @@ class StoreMoves:
         return recorded_moves(self._disk, self._directory)
 
     def checksums_of(self, move: int, database: str, widened: WidenedSeries) -> PeriodChecksums:
-        """For staged files under their names here. Damage in them is no damage of the store.
+        """Return the source of period checksums for a move's staged files of one database.
 
-        For any thread but the runtime's.
+        Damage in these files is no damage of the store. Any thread but the runtime's may call this method.
         """
         cache = self._checksums.setdefault(move, ChecksumCache(self._disk, f"{self._directory}/{MOVES_DIRECTORY}"))
         place = StoreDirectory(self._disk, self._directory, self._place.settings)
@@ -175,7 +188,10 @@ class StoreMoves:
         return [file for file in content.files if (file.database, file.digest) not in known]
 
     def prepare_file(self, move: int, file: DataFile) -> None:
-        """Prepare one file of the present format. Raise `Corruption` if it is missing or damaged."""
+        """Verify one staged file of the present format, and record its facts.
+
+        Raises `Corruption` if the file is missing or damaged.
+        """
         staged = replace(file, name=staged_name(move, file), facts=None)
         verify_file(self._disk, f"{self._directory}/{staged.directory_path}", staged)
         index = check_footer(self._disk, self._directory, staged)
@@ -191,7 +207,9 @@ class StoreMoves:
             return self._converted[content]
 
     def install(self, move: int, content: MoveContent, here: StoreState, spread: Collection[str], at: LogIndex) -> None:
-        """Apply the install entry `at`. Of the databases that are here, only `spread` ones get more.
+        """Apply the install entry with the index `at`.
+
+        A database that is already here gets more data only if it is in `spread`, the sharded databases.
 
         Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
         """
@@ -211,14 +229,17 @@ class StoreMoves:
         return {file.database for file, _ in self._installed.values()}
 
     def take_covered(self, manifest: Manifest) -> list[DataFile]:
-        """Remove and return the files whose install entry a new manifest covers. It names those that are needed."""
+        """Remove and return the installed files whose install entry a new manifest covers.
+
+        The manifest names those of them that are still needed.
+        """
         covered = [file for file, at in self._installed.values() if at <= manifest.covered.index]
         for file in covered:
             del self._installed[file.directory_path]
         return covered
 
     def end(self, move: int) -> None:
-        """The end of a move was applied. Its staged files are removed after the next manifest."""
+        """Record that the end of a move was applied. Its staged files are removed after the next manifest."""
         self._facts.pop(move, None)
         self._checksums.pop(move, None)
         self._ended.add(move)

@@ -1,4 +1,7 @@
-"""Orders one span of a store at a time, beside its other jobs (docs/internals/storage.md, "Ordering a span")."""
+"""Rewrites one time range of a store at a time into files that are sorted by series.
+
+This runs beside the store's other jobs (docs/internals/storage.md, "Ordering a span").
+"""
 
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, replace
@@ -25,7 +28,7 @@ from iotdb_cluster.types.formats import Feature, supports
 
 @dataclass(frozen=True, slots=True)
 class OrderingPlan:
-    """A choice, and the database as it was when the choice was made."""
+    """The files that were chosen to be sorted by series, and their database as it was at that moment."""
 
     choice: Choice
     owner: Database
@@ -48,10 +51,11 @@ class _Ordering:
 
 
 class StoreOrdering:
-    """Makes tiles. Its methods are for the runtime's thread, unless they say otherwise.
+    """Rewrites a store's history into tiles, the data files that are sorted by series.
 
-    `plan` chooses the files, `begin` gives the job that writes the tiles, and `begin_switch` the one
-    that puts them into the catalog. Only that last one excludes other jobs.
+    `plan` chooses the files, `begin` returns the job that writes the tiles, and `begin_switch` the job that puts them
+    into the catalog. Only the latter excludes other jobs. The methods are for the runtime's thread, unless they say
+    otherwise.
     """
 
     def __init__(
@@ -70,13 +74,16 @@ class StoreOrdering:
 
     @property
     def is_running(self) -> bool:
-        """True from `begin` until the span is switched or given up. For any thread."""
+        """True from `begin` until the tiles are in the catalog or are given up. Any thread may read it."""
         return self._ordering is not None
 
     # -- the choice, for any thread but the runtime's
 
     def due_spans(self, database: str, limits: OrderingLimits) -> list[DueSpan]:
-        """The spans that wait to be ordered. Some of them may not begin yet."""
+        """Return the time ranges of a database that wait to be sorted by series.
+
+        Some may not be allowed to begin yet.
+        """
         owner = self._state.databases.get(database)
         if owner is None:
             return []
@@ -86,7 +93,10 @@ class StoreOrdering:
     def plan(
         self, database: str, limits: OrderingLimits, *, takes_earlier_releases: bool, postponed: Container[str] = ()
     ) -> OrderingPlan | None:
-        """Raise `FileDamaged` if an index cannot be read. The next plan leaves that span out."""
+        """Choose the next files of a database to sort by series, or return None if none are due and allowed.
+
+        Raises `FileDamaged` if an index cannot be read. The next plan leaves that time range out.
+        """
         with self._history.pinned(database) as present:
             if present is None:
                 return None
@@ -94,7 +104,10 @@ class StoreOrdering:
             deletions = deletions_of(database, present.all_deletions)
 
             def has_checksums(due: DueSpan) -> bool:
-                """A backup needs them to find the points of its own files in the tiles. Expiring periods get none."""
+                """Return True if the checksums of all periods in the range are known, except for expiring periods.
+
+                A backup needs them to find the points of its own files in the tiles. Expiring periods get none.
+                """
                 periods = (each for each in periods_of(due.files, deletions) if _lies_in(each.files, due))
                 awaited = (period for period in periods if not period.is_expiring(present.expiry_times))
                 return all(checksums.known(period) is not None for period in awaited)
@@ -115,7 +128,10 @@ class StoreOrdering:
             return None if choice is None else OrderingPlan(choice, present.owner, present.files)
 
     def is_disputed(self, files: Sequence[DataFile]) -> bool:
-        """True if another replica differs at times of some files. Tiles would extend the dispute to their span."""
+        """Return True if another replica differs within the time range of these files.
+
+        Tiles would extend the dispute to their whole time range.
+        """
         first, last = span_of(files)
         spans = self._history.disputes.by_database().get(files[0].database, ())
         return any(span.first <= last and first <= span.last for span in spans)
@@ -172,7 +188,7 @@ class StoreOrdering:
             ordering.stage = _Stage.READY
 
     def stop(self) -> bool:
-        """Give up the span that is being ordered. False while a job still writes, so that the directory must stay."""
+        """Give up the running ordering. Return False while its job still writes, so that the directory must stay."""
         ordering = self._ordering
         if ordering is not None and ordering.stage is _Stage.WRITING:
             ordering.stage = _Stage.STOPPING
@@ -215,10 +231,10 @@ class StoreOrdering:
         return job
 
     def _holds(self, plan: OrderingPlan) -> bool:
-        """True if the new files of a plan can still take the place of its inputs.
+        """Return True if the new files of a plan can still replace its inputs.
 
-        A file with a greater version wins against them as it did against the inputs, so flushes do not matter. No other
-        file of these times may have come or gone. An input that a flush has dropped takes its deletion along.
+        A file with a greater version overrides the new files as it did the inputs, so flushes do not matter. No other
+        file of this time range may have come or gone. An input that a flush has dropped takes its deletion along.
         """
         database = plan.choice.database
         if not self._is_present(plan.owner) or database in self._moves.unnamed_databases or self._files.has_splits:
@@ -233,7 +249,10 @@ class StoreOrdering:
         return older_names(files) == older_names(plan.files) and self._are_usable(files.between(*span))
 
     def _is_present(self, owner: Database) -> bool:
-        """A DROP and the install of a copy replace this object."""
+        """Return True if `owner` is still the store's object for its database.
+
+        A DROP and the install of a copy replace this object.
+        """
         return self._state.databases.get(owner.path) is owner
 
 
@@ -243,6 +262,9 @@ def _is_expiring(due: DueSpan, owner: Database) -> bool:
 
 
 def _lies_in(files: Sequence[DataFile], due: DueSpan) -> bool:
-    """False for a period that reaches beyond the span. It may have further files, and is split first."""
+    """Return True if a period's files lie within the due time range.
+
+    A period that reaches beyond it may have more files, and is split first.
+    """
     first, last = span_of(files)
     return due.span[0] <= first and last <= due.span[1]

@@ -1,4 +1,4 @@
-"""Answers questions about the points of a store."""
+"""Serves reads of the points of a store."""
 
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -36,17 +36,20 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
 _LISTED_FILES_MAX = 256
-"""`devices_between` only saves work, so it loads the indexes of about so many files at most."""
+"""The approximate number of files whose indexes `devices_between` loads at most, since it only saves work."""
 
 _BACKGROUND_CACHE_BYTES = 32 << 20
-"""The private caches of background work do not grow with those of the node."""
+"""The size limit of each private cache of background work. It does not grow with the node's caches."""
 
 Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
 Found = TypeVar("Found")
 
 
 class StoreReads:
-    """The points after the last applied entry. Any thread may read while one thread applies plans."""
+    """Opens readers on a store's points as they are after the last applied entry.
+
+    Any thread may read while one thread applies plans.
+    """
 
     def __init__(self, state: StoreState, files: StoreFiles, schema: StoreSchema, summaries: SummaryDirectory) -> None:
         self._state = state
@@ -68,7 +71,10 @@ class StoreReads:
         return DeviceExpiry() if found is None else found.device_expiry
 
     def latest_expired(self, database: str) -> int:
-        """The latest time up to which any device of a database has expired. At most the least time if none has."""
+        """Return the latest timestamp up to which any device of a database has expired.
+
+        If none has, the result is at most `LEAST_TIME`.
+        """
         found = self._state.databases.get(database) or Database(database)
         return found.device_expiry.latest(found.expired)
 
@@ -83,7 +89,7 @@ class StoreReads:
         return found.has_points(until)
 
     def spans_times(self, database: str, first: int, last: int) -> bool:
-        """True if the times of a file or a block in memory reach into this range. Deleted points may count."""
+        """Return True if a file or a block in memory overlaps this time range. Deleted points may count."""
         with self._state.lock:
             found = self._state.databases.get(database) or Database(database)
             files = found.files
@@ -122,9 +128,9 @@ class StoreReads:
         return [self._pinned(DatabaseReader(view, self._access, self._summaries), [view.files]) for view in views]
 
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
-        """At least the devices of a database that have points between two times, by the indexes of its sources.
+        """Return a superset of a database's devices with points in a time range, from its indexes and its memory.
 
-        None if they may be `too_many`, if the range is long, or if the database is not here.
+        The result is None if they may be `too_many`, if the range is long, or if the database is not here.
         """
         with self._state.lock:
             found = self._state.databases.get(database)
@@ -143,7 +149,7 @@ class StoreReads:
             self._files.unpin([files])
 
     def has_summaries(self, device: str, first: int, last: int) -> bool:
-        """True if a range gains from summaries, and the database of a device has one for some of its times."""
+        """Return True if a device's database has a summary within this time range, and the range is worth using it."""
         with self._state.lock:
             known = self._state.schema.devices.get(device)
             if known is None:
@@ -153,7 +159,10 @@ class StoreReads:
 
     @contextmanager
     def pinned_files(self, database: str) -> Iterator[tuple[FileSet, FileAccess]]:
-        """The present files of a database, for work in the background. Its reads displace nothing from the caches."""
+        """Return a context that keeps a database's present files on disk, for work in the background.
+
+        It has private caches, so that its reads displace nothing from the node's caches.
+        """
         with self._state.lock:
             files = (self._state.databases.get(database) or Database(database)).files
             self._state.pins.add([files])
@@ -166,11 +175,11 @@ class StoreReads:
             self._files.unpin([files])
 
     def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
-        """For a scan whose devices lie in one database. `check` may stop it between two chunks."""
+        """Return a scanner for a scan whose devices lie in one database. `check` may stop it between two chunks."""
         return DeviceScanner(scan, self.open_devices, self._schema.known_series, check)
 
     def _pinned(self, reader: Reader, pins: Sequence[Pin]) -> Reader:
-        """The reader, which releases these files when it is closed."""
+        """Make the reader release these files when it is closed or garbage-collected, and return it."""
         # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
         # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
         forgotten = weakref.finalize(reader, self._files.unpin_later, pins)
@@ -199,12 +208,12 @@ class StoreReads:
         return self._look(path, find)
 
     def _view(self, path: str) -> SeriesView | None:
-        """The caller must release the files of the view."""
+        """Return the current view of a series, or None if it does not exist. The caller must unpin the view's files."""
         view = self._state.view(path)
         return None if view is None else replace(view, summaries=self._summaries)
 
     def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
-        """Find something in the current state of a series. None if the series does not exist."""
+        """Call `find` with the current view of a series, and return its result, or None if there is no such series."""
         view = self._view(path)
         if view is None:
             return None

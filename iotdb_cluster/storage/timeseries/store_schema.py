@@ -1,4 +1,4 @@
-"""Answers questions about the databases and series of a store."""
+"""Looks up the databases and series of a store."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -15,11 +15,14 @@ from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
-"""Clients repeat the same statements. Results with more series are not kept."""
+"""The most series in a result that is cached. Results are cached because clients repeat their statements."""
 
 
 class StoreSchema:
-    """The databases and series after the last applied entry. Any thread may ask while one thread applies plans."""
+    """Looks up a store's databases and series as they are after the last applied entry.
+
+    Any thread may call it while one thread applies plans.
+    """
 
     def __init__(self, state: StoreState) -> None:
         self._state = state
@@ -35,7 +38,7 @@ class StoreSchema:
         return path in self._state.databases
 
     def generation_of(self, database: str) -> Generation | None:
-        """None if the database is not here."""
+        """Return the generation number of a database, or None if the database is not here."""
         found = self._state.databases.get(database)
         return None if found is None else found.generation
 
@@ -64,7 +67,7 @@ class StoreSchema:
         return schemas
 
     def has_match(self, pattern: str) -> bool:
-        """True if `series` would find any."""
+        """Return True if any series matches the pattern."""
         with self._state.lock:
             return self._state.schema.has_match(Pattern.parse(pattern))
 
@@ -78,12 +81,15 @@ class StoreSchema:
         return self._state.schema.size_bytes
 
     def series_bytes_of(self, database: str) -> int:
-        """A part of `series_bytes`. Measurements that several databases share count for only one of them."""
+        """Return the estimated memory of one database's series.
+
+        Measurements that several databases share count for only one of them.
+        """
         branch = self._state.schema.branches.get(database)
         return 0 if branch is None else max(0, branch.size_bytes)
 
     def crowds(self) -> list[Crowd]:
-        """The paths that have most of `series_bytes`."""
+        """Return the paths whose series take most of the schema's memory."""
         with self._state.lock:
             return crowds(self._state.schema)
 
@@ -94,7 +100,7 @@ class StoreSchema:
     def version(self) -> int:
         """A number that changes when a series is created, widened or deleted.
 
-        Replicas with the same series have the same.
+        Replicas with the same series have the same number.
         """
         with self._state.lock:
             return self._state.schema.change_count
@@ -106,12 +112,12 @@ class StoreSchema:
 
     @property
     def identity(self) -> object:
-        """Another object after each change of a series, also of its properties."""
+        """A token that is replaced by a new object whenever a series or its properties change."""
         return self._state.schema.version
 
     @property
     def widened(self) -> WidenedSeries:
-        """Another object after each widening."""
+        """The series whose data type was widened. The object is replaced after each widening."""
         with self._state.lock:
             return self._state.schema.widened
 

@@ -24,7 +24,7 @@ class StoreSnapshots:
         self._health = health
 
     def take(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
-        """The state at `covered`, of all or some databases. Its files stay on disk until `release`.
+        """Return a snapshot of all or some databases, as they are in the files. The files stay until `release`.
 
         Raise `FileDamaged` while the schema file is damaged.
         """
@@ -48,7 +48,9 @@ class StoreSnapshots:
         return snapshot_of(manifest, self._files.place.directory, self._files.access, pins)
 
     def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
-        """Databases, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
+        """Return the offer for a move of some databases or buckets, as they are in the files.
+
+        The files stay until `release(offer.snapshot)`.
 
         An offer before the fence has no series, and may be outdated when it arrives. But unchanged files keep their
         digest, so they are not pulled again. A final one has the present series, which the fence keeps from changing.

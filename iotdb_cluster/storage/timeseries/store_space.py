@@ -18,7 +18,10 @@ from iotdb_cluster.types.disk import Wait, WaitingSpace
 
 
 class StoreSpace:
-    """Any thread may read the sizes. `catalog` returns the store's present one."""
+    """Computes the disk space that a store takes, needs and could free.
+
+    Any thread may read the sizes. `catalog` returns the store's present catalog.
+    """
 
     def __init__(self, place: StoreDirectory, state: StoreState, catalog: Callable[[], Catalog]) -> None:
         self._catalog_health = place.catalog
@@ -32,12 +35,12 @@ class StoreSpace:
 
     @property
     def flush_bytes(self) -> int:
-        """A flush writes no more than this. For the points in memory, it usually writes a tenth."""
+        """An upper bound on the bytes that a flush writes. For the points in memory, it usually writes a tenth."""
         return 2 * (self._state.active_bytes + self._state.frozen_bytes) + self.schema_bytes
 
     @property
     def schema_bytes(self) -> int:
-        """A flush writes the changes of the schema. While the catalog is damaged, it writes the rest, too."""
+        """The bytes that a flush writes for the schema: its changes, and all of it while the catalog is damaged."""
         schema = self._catalog().root.schema if self._catalog_health.damage else None
         return self._state.journal.size_bytes + (0 if schema is None else schema.size)
 
@@ -61,9 +64,11 @@ class StoreSpace:
         return self._state.removable_bytes > worth_bytes or self._state.has_dropped_files
 
     def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | IndexSurvey | None:
-        """A file that a reader holds would stay beside its new copy, and the last room would be gone.
+        """Choose a file to rewrite without its deleted points, or a survey that must come first, or None.
 
-        If no file is known to be worth it, a survey counts the deleted rows of further ones. A low disk repeats this
+        A file that a reader holds is not chosen: it would stay beside its new copy, and use up the last free space.
+
+        If no file is known to be worth it, a survey counts the deleted rows of more files. A low disk repeats this
         choice in a turn every few seconds, so whole pages are ruled out before their files.
         """
         with self._state.lock:
@@ -97,7 +102,7 @@ class StoreSpace:
                     yield file
 
     def waiting(self, databases: Sequence[Usable], reclaim: Reclaim) -> Iterator[WaitingSpace]:
-        """The space of the deleted points that were counted."""
+        """Yield the disk space that deleted points still take, each amount with the reason why it is not freed yet."""
         with self._state.lock:
             pinned = self._state.pins.file_sets
             retired_bytes = self._state.pins.waiting_bytes

@@ -20,14 +20,15 @@ from iotdb_cluster.types.ttl_rules import rule_for
 NOTHING_DELETED = LEAST_TIME - 1
 
 DEVICES_BELOW = ".*.*"
-"""After a path, it matches all series of the devices below that path, but not the path's own series."""
+"""A suffix for a path that matches all series of the devices below it, but not the path's own series."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """Deletes the points from `since` to `until`, both included, of all series that match `path`.
+    """The deletion of the points from `since` to `until`, both included, in all series that match `path`.
 
-    It affects only files whose `clean` is below `number`. Other files were written without the deleted points.
+    Deletions are numbered in the order of the log. Each file and block records in `clean` the number of the last
+    deletion that was applied to it. So a deletion affects only those whose `clean` is below its `number`.
     """
 
     number: int
@@ -35,9 +36,12 @@ class Deletion:
     until: int
     since: int = LEAST_TIME
     buckets: Buckets | None = None
-    """It affects only the devices of these buckets. Other parts of a spread database have deletions of their own."""
+    """The buckets whose devices the deletion affects, or None for all.
+
+    Other shards of a database have deletions of their own.
+    """
     exceptions: frozenset[str] = frozenset()
-    """It spares these devices, and those below these patterns with `**`. They have a longer time to live.
+    """The devices, and the patterns with `**`, that the deletion spares because they have a longer TTL.
 
     Only a path that ends in `DEVICES_BELOW` has any. They need `Feature.DELETION_EXCEPTIONS`.
     """
@@ -51,15 +55,24 @@ class Deletion:
         return not is_in(device, self.buckets) or bool(self.exceptions and rule_for(device, self.exceptions))
 
     def hides_in(self, clean: int, first: int, last: int) -> bool:
-        """True if a file with this `clean`, and with times from `first` to `last`, may contain deleted points."""
+        """Return True if this deletion may hide points in a file with timestamps from `first` to `last`.
+
+        `clean` is the number of the last deletion that was applied to the file.
+        """
         return clean < self.number and self.since <= last and first <= self.until
 
     def is_expiry(self, expiry_times: Container[int]) -> bool:
-        """True if a TTL will repeat it with a later end. The times are those of `DeviceExpiry.all_times`."""
+        """Return True if this deletion comes from a TTL, which will repeat it with a later end.
+
+        `expiry_times` are those of `DeviceExpiry.all_times`.
+        """
         return self.since == LEAST_TIME and self.until in expiry_times
 
     def covers(self, other: "Deletion") -> bool:
-        """True if it deletes every time, bucket and device that the other one deletes."""
+        """Return True if this deletion includes every timestamp, bucket and device of `other`.
+
+        Paths are not compared.
+        """
         has_buckets = self.buckets is None or (other.buckets is not None and other.buckets <= self.buckets)
         has_devices = self.exceptions <= other.exceptions
         return has_buckets and has_devices and self.since <= other.since and other.until <= self.until
@@ -70,7 +83,10 @@ class DeletionList:
 
     def __init__(self, deletions: Iterable[Deletion] = ()) -> None:
         self._by_prefix: dict[tuple[str, ...], list[tuple[Pattern, Deletion]]] = {}
-        """By the nodes before the first wildcard. So a series finds its deletions by the nodes of its own path."""
+        """The deletions, keyed by the nodes before their first wildcard.
+
+        So a series finds its deletions by the prefixes of its own path.
+        """
         self.last = 0
         for deletion in deletions:
             self.add(deletion)
@@ -100,16 +116,16 @@ class DeletionList:
 def spans_left(
     deletions: Sequence[Deletion], clean: int | None, first: int = LEAST_TIME, last: int = GREATEST_TIME
 ) -> list[Span]:
-    """The times from `first` to `last` that no deletion removes from a source with this `clean`.
+    """Return the time ranges from `first` to `last` that the deletions leave in a file or block.
 
-    `clean` is None for a source to which all deletions were applied.
+    `clean` is the number of the last deletion that was applied to it, or None if all were applied.
     """
     gone = () if clean is None else ((d.since, d.until) for d in deletions if d.number > clean)
     return spans_without(gone, first, last)
 
 
 def times_within(times: Times, spans: Sequence[Span]) -> Mask | None:
-    """True for each time that is in one of the spans; None if all times are in the first one."""
+    """Return a mask of the timestamps that lie in one of the spans, or None if all lie in the first span."""
     if not spans:
         return np.zeros(len(times), np.bool_)
     if not len(times) or (spans[0][0] <= times.min() and times.max() <= spans[0][1]):
@@ -149,9 +165,9 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
 
 
 def without_cells(rows: DeviceRows, gone: Sequence[tuple[str | None, int, Mask]]) -> DeviceRows:
-    """Remove values: of a measurement, or of all for None, in the rows that a mask marks from some row on.
+    """Return the rows without the values that `gone` marks. All rows stay, even those left without a value.
 
-    All rows stay, even those without a value.
+    Each item of `gone` has a measurement (None for all), a first row, and a mask over the rows from there on.
     """
     if isinstance(rows.columns, SparseColumns):
         return replace(rows, columns=rows.columns.without(gone))

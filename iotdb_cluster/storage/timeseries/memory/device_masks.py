@@ -24,7 +24,10 @@ class Target(NamedTuple):
 
 
 def affected_devices(devices: tuple[str, ...], target: Target) -> Iterator[tuple[Mask, str]]:
-    """Masks of the devices of a target, each with their measurement or `WILDCARD`. Each mask has a device."""
+    """Yield masks of the devices that a deletion affects, each with the affected measurement or `WILDCARD`.
+
+    No mask is empty.
+    """
     for is_matching, measurement in _matching_devices(devices, Pattern.parse(target.path)):
         is_affected = is_matching
         if target.buckets is not None:
@@ -41,7 +44,11 @@ def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
 
 
 def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tuple[Mask, str]]:
-    """Only devices at and below the fixed nodes can match. Unless more than one or two `*` follow, none is tested."""
+    """Yield masks of the sorted devices that match a pattern, each with the matching measurement or `WILDCARD`.
+
+    Only devices at and below the pattern's fixed nodes can match. If at most two `*` follow these nodes, a binary
+    search is enough, and no device is tested.
+    """
     fixed = fixed_nodes(pattern)
     path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]
     below = _range_below(devices, path) if fixed else (0, len(devices))
@@ -65,7 +72,10 @@ def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tu
 
 @lru_cache(64)
 def _tested_devices(devices: tuple[str, ...], pattern: Pattern, low: int, high: int) -> tuple[tuple[Mask, str], ...]:
-    """Test each device from position `low` up to `high`. Most files and blocks of a database have the same devices."""
+    """Match each device from position `low` up to `high` against a pattern, and return a mask per measurement.
+
+    The result is cached, because most files and blocks of a database have the same devices.
+    """
     found = np.full(len(devices), None, object)
     found[low:high] = [_measurement_of(pattern, device) for device in devices[low:high]]
     return tuple((found == name, name) for name in sorted({*found[low:high]} - {None}))

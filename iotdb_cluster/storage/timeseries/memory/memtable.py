@@ -1,7 +1,7 @@
-"""Points in memory: blocks in the order of the log.
+"""The memtable, which holds a database's unflushed points as blocks in the order of the log.
 
 A block is sorted by device, but not by time. A reader collects its points from all blocks. Each block has a fixed cost
-for it, so it first joins the new ones for all readers.
+for a reader, so a reader first joins the new blocks into larger ones, for the benefit of all readers.
 """
 
 import struct
@@ -37,19 +37,23 @@ from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
 WAITING_BYTES = 8 << 20
-"""Single rows wait until there are this many, or they take so much memory. Then they become a block.
+"""The memory of waiting single rows at which they become a block, even if they are fewer than `ROWS_PER_BLOCK`.
 
-A block is far smaller. Without the second limit, the rows of a wide device would fill the memory before they are enough
-for scaling and statistics.
+A block is far smaller. Without this limit, the rows of a wide device would fill the memory before they are enough for
+scaling and statistics.
 """
 
 _SINGLE_ROW_VALUES = 64
-"""A sparse row with more values stays a block. Its shape would cost more than that, and may never come again."""
+"""The most values for which a sparse block of one row is stored as a single row.
+
+With more, its shape would cost more than the block, and may never come again.
+"""
 
 _COPIED_BYTES = 16_384
-"""Strings are copies already, but the other arrays are views that keep their whole entry in memory, uncounted.
+"""The size from which a block with strings is copied when it is stored.
 
-So a block with strings is copied from this size on. For smaller ones, the time would matter more.
+Strings are copies already, but the other arrays are views that keep their whole log entry in memory, uncounted. For
+smaller blocks, the time of the copy would matter more.
 """
 
 _ROW_BYTES = 160
@@ -57,19 +61,25 @@ _VALUE_BYTES = 40
 
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
-"""Blocks are joined up to so many cells, or so many for each point. Sparse rows have no empty cells."""
+"""The most cells per point in a joined block that has more than `JOINED_CELLS` cells.
+
+Sparse rows have no empty cells.
+"""
 
 _SEARCHED_ROWS = 256
-"""A reader copies fewer rows of a block faster than it finds its times in them."""
+"""The number of a device's rows in a block from which a reader searches for its time range.
+
+Fewer rows are copied faster than they are searched.
+"""
 
 NEW_BLOCKS = 4
-"""A reader joins blocks once so many have arrived since the last join."""
+"""The number of new blocks since the last join at which a reader joins them."""
 
 JOINED_BYTES = 8 << 20
-"""A join copies at most so much at a time. The fixed cost of such a block no longer matters."""
+"""The most bytes that one join copies. The fixed cost of a block of this size no longer matters."""
 
 _OLDER_FACTOR = 16
-"""A block is not copied again while it has more than so many times the rows of the newer ones."""
+"""An older block is not joined again while it has more than this many times the rows of the newer blocks."""
 
 
 class RowShape(NamedTuple):
@@ -89,15 +99,15 @@ def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:
 
 
 Row = tuple[str, int, RowShape, tuple[Value, ...]]
-"""Device, time, shape and converted values."""
+"""A single row in memory: its device, timestamp, shape and converted values."""
 
 
 class BlockIndex(NamedTuple):
-    """What a reader of many devices must know of the times of a block."""
+    """The time range of each device in a block, which readers of many devices use to skip rows."""
 
     first: Times
     last: Times
-    """The least and the greatest time of each device."""
+    """The greatest timestamp of each device. `first` has the least."""
     unsorted: tuple[str, ...]
     """The devices whose times do not ascend."""
     min_time: int
@@ -115,15 +125,18 @@ class MemoryBlock:
 
     @cached_property
     def latest(self) -> int:
-        """The greatest time. The first reader computes it, not the writer.
+        """The greatest timestamp in the block. The first reader computes it, not the writer.
 
-        numpy lets other threads run meanwhile. The thread that applies all entries would have to wait for them.
+        numpy lets other threads run meanwhile, and the thread that applies all entries would have to wait for them.
         """
         return int(self.rows.times.max())
 
     @cached_property
     def index(self) -> BlockIndex:
-        """The first reader computes it, so that later ones pay only for the rows that they need."""
+        """The time range of each device in the block.
+
+        The first reader computes it, so that later ones pay only for the rows that they need.
+        """
         times, ends = self.rows.times.astype(TIME, copy=False), self.rows.ends
         begins = ends - self.rows.counts
         is_later = times[1:] > times[:-1]
@@ -141,7 +154,7 @@ class MemoryBlock:
 
 
 class WaitingRows(NamedTuple):
-    """Single rows that are no block yet, and the number of the last deletion before them."""
+    """Single rows that have not been turned into a block yet, and the number of the last deletion before them."""
 
     rows: tuple[Row, ...]
     clean: int
@@ -156,7 +169,7 @@ class WaitingRows(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SeriesMemory:
-    """One series in one memory table at one moment. `rows` are newer than the blocks."""
+    """A view of one series in one memory table at one moment. `rows` are newer than the blocks."""
 
     device: str
     measurement: str
@@ -205,7 +218,7 @@ class SeriesMemory:
         return merged.between(first, last)
 
     def _waiting(self, rows: Sequence[Row]) -> Points:
-        """The points in single rows."""
+        """Return this series' points among single rows that are not in a block yet."""
         times: list[int] = []
         values: list[Value] = []
         for device, time, shape, row in rows:
@@ -217,7 +230,10 @@ class SeriesMemory:
         return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
 
     def _in_block(self, block: MemoryBlock, stored: DataType, first: int, last: int) -> Points | None:
-        """The points of one type in a block, in its order. Other times are left out where that is cheap."""
+        """Return this series' points of the type `stored` in a block, in the block's order, or None.
+
+        Points outside of `first` to `last` are left out only where that is cheap.
+        """
         rows = block.rows
         at = bisect_left(rows.devices, self.device)
         if rows.devices[at : at + 1] != (self.device,) or block.latest < first:
@@ -291,7 +307,10 @@ class MemoryTable:
         return self._append(arrays_of_rows(rows), self.clean) - before
 
     def put_back(self, older: "MemoryTable") -> int:
-        """Take all rows out of the table of a flush that has failed. Return by how many bytes this one grew."""
+        """Move the rows of a failed flush's table in front of this table's rows.
+
+        Return the bytes that this one gained.
+        """
         older.settle()
         blocks, older.blocks = older.blocks, []
         self.blocks = [*blocks, *self.blocks]
@@ -323,7 +342,7 @@ class MemoryTable:
         )
 
     def open_parts(self) -> list[MemoryBlock | WaitingRows]:
-        """All rows, oldest first. This is quick, so a reader may call it under the lock."""
+        """Return the blocks and the waiting single rows, oldest first. It is quick enough to call under the lock."""
         return [*self.blocks, WaitingRows(tuple(self.rows), self.clean)] if self.rows else [*self.blocks]
 
     def parts(self) -> list[tuple[DeviceRows, int]]:
@@ -419,7 +438,10 @@ def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
 
 
 def _cells_by_type(rows: Sequence[Row]) -> Iterator[tuple[DataType, Cells]]:
-    """This runs in a turn, for up to 200,000 values. An object for each would start long garbage collections."""
+    """Yield the values of single rows as sparse cells, one set for each data type.
+
+    This runs in a turn, for up to 200,000 values. An object for each would start long garbage collections.
+    """
     shapes = {id(row[2]): row[2] for row in rows}
     keys = [key for shape in shapes.values() for key in shape.keys]
     first_keys = dict(zip(shapes, accumulate([len(shape.keys) for shape in shapes.values()], initial=0), strict=False))

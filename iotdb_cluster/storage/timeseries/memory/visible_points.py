@@ -24,13 +24,22 @@ from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.schema import DataType
 
 _BATCH_CELLS = 1 << 19
-"""Small blocks with the same columns are hashed together up to this size, because each call of numpy takes time."""
+"""The number of cells up to which small blocks with the same columns are hashed together.
+
+Each call of numpy takes time.
+"""
 
 _SPARSE_BATCH_POINTS = 1 << 16
-"""The same for sparse blocks. All their columns are hashed at once, so a batch needs more memory for each point."""
+"""The number of points up to which sparse blocks are hashed together.
+
+All their columns are hashed at once, so a batch needs more memory for each point.
+"""
 
 _COMPARED_POINTS = 1 << 20
-"""About so many points with a repeated device and time are in memory at once. Each takes about 50 bytes."""
+"""The approximate number of points with a repeated device and timestamp that are compared at once.
+
+Each takes about 50 bytes.
+"""
 
 CleanRows = tuple[DeviceRows, int]
 """Rows, and the number of the last deletion that does not affect them."""
@@ -40,14 +49,17 @@ class _Points(NamedTuple):
     """Some points that no deletion hides."""
 
     rows: Positions
-    """Positions among the rows of all blocks."""
+    """The position of each point's row among the rows of all blocks."""
     columns: Positions | int
     """A number for the measurement and type of each point, or one for all."""
     hashes: Hashes
 
 
 def checksum_of_blocks(blocks: Iterable[CleanRows], deletions: Sequence[Deletion]) -> Checksum:
-    """Of several values of a series with one time, that of the last block counts, and there that of the last row."""
+    """Return the checksum of the points in `blocks` that are neither deleted nor overwritten.
+
+    Of several values of a series at one timestamp, that of the last block counts, and within it that of the last row.
+    """
     filled = [(rows, clean) for rows, clean in blocks if len(rows)]
     return _Blocks(filled, deletions).checksum() if filled else Checksum()
 
@@ -83,7 +95,7 @@ class _Blocks:
         return devices, np.concatenate([numbers[rows.devices].repeat(rows.counts) for rows in self._blocks])
 
     def _rows_of(self, deletions: Sequence[Deletion], cleans: Sequence[int]) -> dict[str, NDArray[np.uint8]]:
-        """For each measurement, a bit for each row in which deletions hide it. `WILDCARD` stands for all of them."""
+        """Return, for each measurement, a bitmap of the rows in which deletions hide it. `WILDCARD` stands for all."""
         extent = min(cleans), int(self._times.min()), int(self._times.max())
         found: dict[str, NDArray[np.uint8]] = {}
         for deletion in (each for each in deletions if each.hides_in(*extent)):
@@ -95,7 +107,7 @@ class _Blocks:
         return found
 
     def _repeated_rows(self) -> Positions:
-        """The rows whose hash occurs more than once. They include all with the device and time of another row."""
+        """Return the rows whose hash occurs more than once. They include all that repeat a device and timestamp."""
         hashes = np.sort(self._row_hashes)
         if not (is_same := hashes[1:] == hashes[:-1]).any():
             return np.zeros(0, np.intp)
@@ -104,7 +116,7 @@ class _Blocks:
         return repeated
 
     def _replaced_among(self, rows: Positions) -> Checksum:
-        """The points in some rows for which a later one of these rows has a value of the same series and time."""
+        """Return the checksum of the points in these rows that a later one of these rows overwrites."""
         rows = rows[np.lexsort((rows, self._times[rows], self._device_of_row[rows]))]
         rank_of_row = np.full(len(self._times), -1, np.int32)
         rank_of_row[rows] = np.arange(len(rows))
@@ -172,7 +184,7 @@ class _Blocks:
         return _Points(rows[~is_deleted], numbers[~is_deleted], hashes[~is_deleted])
 
     def _are_deleted(self, name: str, rows: Positions) -> Mask | None:
-        """None if no deletion affects this measurement."""
+        """Return a mask of the `rows` in which a measurement is deleted, or None if no deletion affects it."""
         if name not in self._deleted_rows:
             return None
         is_deleted: Mask = (self._deleted_rows[name][rows >> 3] >> (rows & 7) & 1).astype(np.bool_)
@@ -183,7 +195,7 @@ class _Blocks:
 
 
 def _numbered_names(parts: Sequence[Cells]) -> tuple[list[str], Positions]:
-    """List the measurements that have a value, and give each value the position of its own."""
+    """Return the measurements that have a value, and for each value the position of its measurement."""
     listed: list[str] = []
     offsets: dict[int, int] = {}
     for cells in parts:

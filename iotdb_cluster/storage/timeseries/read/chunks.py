@@ -23,15 +23,16 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
-"""The columns of a table of parts. A part is a run of rows of one device: where it is, and its first and last time.
+"""The column numbers in a table of parts. A part is a run of rows of one device, and the table has a line for each.
 
-`NUMBER` is its position among the parts of its source. `WHOLE` is 1 if all its points count, and 0 if not.
+The columns say where the part is, and give its first and last timestamp. `NUMBER` is its position among the parts of
+its source. `WHOLE` is 1 if all its points count, and 0 if not.
 """
 
 NO_PARTS = np.empty((0, 9), np.int64)
 
 FEW_RANGES = 128
-"""Up to this number, a binary search in each range is faster than numpy's steps for all of them."""
+"""The number of ranges up to which a binary search in each is faster than numpy's steps for all of them."""
 
 
 class Bounds(NamedTuple):
@@ -48,12 +49,15 @@ class Source(Protocol):
     """A file, or a block in memory. Its rows lie in chunks, sorted by device and time."""
 
     clean: int
-    """The number of the last deletion that was applied to the rows."""
+    """The number of the last deletion that was applied to the source's rows."""
     min_time: int
     max_time: int
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
-        """The parts of these sorted devices, sorted by chunk. `DEVICE` is the position among the devices."""
+        """Return a table of the row ranges (parts) of these sorted devices, sorted by chunk.
+
+        Its column `DEVICE` is the position in `devices`.
+        """
 
     def times(self, chunk: int) -> Times:
         """The times of all rows of a chunk."""
@@ -65,7 +69,7 @@ class Source(Protocol):
         """
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
-        """True if it is known, without reading, that all rows of these parts have a value of a column."""
+        """Return True if all rows of these parts are known, without reading them, to have a value in a column."""
 
     def rows(self, chunk: int) -> int:
         """The number of rows that must be decoded to read a chunk."""
@@ -82,13 +86,16 @@ class FileSource:
 
     @property
     def reader(self) -> FileReader:
-        """For what only files have, such as hourly statistics."""
+        """The reader of the file, opened on first use.
+
+        It also offers what only files have, such as hourly statistics.
+        """
         if self._opened is None:
             self._opened = FileReader(self._access, self.file, self._access.index_of(self.file))
         return self._opened
 
     def has_statistics(self, rows: Positions) -> Mask:
-        """True for parts with these numbers of rows if they have statistics."""
+        """Return a mask that says, for parts with these numbers of rows, whether the file has statistics for them."""
         return np.asarray(self.reader.has_statistics(rows))
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
@@ -132,7 +139,7 @@ class FileSource:
         return self._fills(parts, key) <= {Fill.NONE}
 
     def is_filled_without(self, parts: Positions, measurements: Container[str]) -> Mask:
-        """True for the parts in which some other measurement than these has a value in each row."""
+        """Return a mask of the parts in which some measurement outside of `measurements` has a value in each row."""
         index = self.reader.index
 
         def has_full_column(pattern: str) -> bool:
@@ -154,7 +161,7 @@ class FileSource:
         return self.reader.index.row_groups[chunk]
 
     def key_of(self, chunk: int) -> Hashable:
-        """Equal for equal stored values, as this source shows them."""
+        """Return a cache key for a chunk, which is equal only if the chunk shows the same values."""
         return self.file.directory_path, chunk
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
@@ -178,7 +185,7 @@ class FileSource:
 
 
 class BlockSource:
-    """A block in memory. It is its only chunk."""
+    """A block of rows in memory as a source for readers. The whole block is a single chunk."""
 
     def __init__(self, block: MemoryBlock, widened: WidenedSeries = NONE_WIDENED) -> None:
         self.stored = block.rows
@@ -190,7 +197,10 @@ class BlockSource:
 
     @cached_property
     def block(self) -> DeviceRows:
-        """The rows in the present types of their series. Only a query that reads their values pays for that."""
+        """The block's rows, converted to the present types of their series.
+
+        Only a query that reads values pays for that.
+        """
         return self._widened.convert(self.stored)
 
     @cached_property
@@ -235,14 +245,14 @@ class BlockSource:
 
 @value
 class Chunk:
-    """Parts of some devices in one chunk of a source."""
+    """One row group of a file or one block in memory, with the row ranges (parts) that are to be read from it."""
 
     source: Source
     number: int
     parts: Positions
 
     def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
-        """Where the rows of each part from its time `first` to `last` begin and end."""
+        """Return, for each part, the begin and end of its rows with timestamps from `first` to `last`."""
         times = self.source.times(self.number)
         begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
         # A range of times mostly cuts a chunk on one side at most.
@@ -254,7 +264,7 @@ class Chunk:
 
 
 def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> Iterator[Chunk]:
-    """Divide a table of parts where the source or the chunk changes. With 1 for `columns`, only the source counts."""
+    """Split a table of parts wherever the source or the chunk changes. With `columns=1`, only the source counts."""
     if len(parts):
         numbers = parts[:, SOURCE] if columns == 1 else parts[:, SOURCE] << 32 | parts[:, CHUNK]
         changes = (numbers[1:] != numbers[:-1]).nonzero()[0] + 1
@@ -263,7 +273,10 @@ def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> 
 
 
 def between(parts: Positions, first: int | Times, last: int | Times) -> Positions:
-    """A copy of some parts with only the times from `first` to `last`. Those that lose times are no longer whole."""
+    """Return a copy of a table of parts, narrowed to the timestamps from `first` to `last`.
+
+    Parts that lose timestamps are no longer marked as `WHOLE`.
+    """
     firsts = np.maximum(parts[:, FIRST], first)
     lasts = np.minimum(parts[:, LAST], last)
     (kept,) = (firsts <= lasts).nonzero()
@@ -296,7 +309,7 @@ def searched(
     wanted: int | Times,
     side: Literal["left", "right"],
 ) -> Positions:
-    """`np.searchsorted` in many ranges of `times` at once, each from a begin to an end, and with a wanted time."""
+    """Do `np.searchsorted` in many ranges of `times` at once. Each range has a begin, an end and a wanted time."""
     if len(begins) <= FEW_RANGES and times.flags.aligned:
         search = bisect_left if side == "left" else bisect_right
         each_wanted = wanted.tolist() if isinstance(wanted, np.ndarray) else repeat(wanted)

@@ -21,7 +21,7 @@ from iotdb_cluster.types.spans import Span, union
 Indexed = tuple[DataFile, FileIndex]
 
 NO_FILES = FileSet(StoreSettings())
-"""For a database or a view that never gets any."""
+"""An empty set of files, for a database or view that never gets any."""
 
 _DELETED_SPANS_MAX = 256
 
@@ -35,7 +35,11 @@ class Database:
 
     path: str
     files: FileSet = NO_FILES
-    """Compaction replaces it without the lock when only states of partitions change. So a reader takes it once."""
+    """The database's data files.
+
+    Compaction replaces this object without the lock when only the states of partitions change. So a reader must read
+    the attribute only once.
+    """
     frozen: MemoryTable = field(default_factory=MemoryTable)
     active: MemoryTable = field(default_factory=MemoryTable)
     expired: int = NOTHING_DELETED
@@ -45,13 +49,20 @@ class Database:
     generation: Generation = OLD_GENERATION
     losses: tuple[FileLoss, ...] = ()
     deleted_spans: list[Span] = field(default_factory=list)
-    """The times in which points were deleted since the last flush began. The next one looks only at their files."""
+    """The time ranges in which points were deleted since the last flush began.
+
+    The next flush checks only their files.
+    """
     continues_epochs: bool = False
-    """False if it was created, or got files by a move, since the last flush began. Then any time may have changed."""
+    """True if the next flush may continue the database's record of changed time ranges (its epochs).
+
+    It is False if the database was created, or got files by a move, since the last flush began. Then any timestamp may
+    have changed.
+    """
 
     @classmethod
     def of(cls, content: DatabaseContent, files: FileSet) -> "Database":
-        """A database of a catalog or a move."""
+        """Create a database from its description in a catalog or a move."""
         return cls(
             content.path,
             files,
@@ -78,7 +89,10 @@ class Database:
         )
 
     def replace_files(self, before: FileSet, after: FileSet) -> None:
-        """The result of a job. Files that a move has added since it began stay."""
+        """Apply the result of a job that has turned the files `before` into `after`.
+
+        Files that a move has added since the job began are kept.
+        """
         _, added = self.files.changes_since(before)
         self.files = after.replaced((), added)
 
@@ -88,7 +102,7 @@ class Database:
             self.deleted_spans = union(self.deleted_spans)
 
     def take_deleted_spans(self) -> list[Span]:
-        """Return the spans, ascending and without a common time, and begin anew."""
+        """Return the time ranges with deletions since the last call, sorted and merged, and clear the list."""
         spans, self.deleted_spans = self.deleted_spans, []
         return union(spans)
 
@@ -125,5 +139,5 @@ class DatabaseView:
     files: FileSet
     memory: tuple[MemoryBlock | WaitingRows, ...]
     deletions: tuple[Deletion, ...]
-    """Those that may affect the database."""
+    """The deletions that may affect the database."""
     widened: WidenedSeries = NONE_WIDENED

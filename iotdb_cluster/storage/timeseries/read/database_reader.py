@@ -1,6 +1,16 @@
 """Reads many series of one database together: whole row groups and blocks, without a loop over series or points.
 
-Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
+A *source* is a data file or a block in memory. A *chunk* is what is decoded at once: a row group, or a whole block. A
+*part* is the run of one device's rows in a chunk. A read first builds a *table of parts* from the indexes alone (see
+`chunks.py`), and then decodes only the chunks that it needs.
+
+Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer source
+replaces. So the invariant is that each point is visible in exactly one part, and results of parts can simply be
+combined.
+
+For example, a file has the rows of a device at the times 1 to 100, and memory has a newer row at 50. That row *covers*
+the file's part, which is then no longer *whole*: its statistics cannot be used, and the values that the newer row
+replaces are hidden when the part is decoded.
 """
 
 from collections.abc import Callable, Container, Hashable, Iterator, Sequence
@@ -53,10 +63,13 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span
 
 Wanted = Callable[[], SeriesTable]
-"""Tells which series a walk still looks for."""
+"""A function that returns the series which a walk through the files still looks for."""
 
 _PARTS_OF_A_FILE_BATCH = 1 << 18
-"""With very many devices, a file batch has fewer files, so that its table of parts takes about 20 MB at most."""
+"""The most parts in the table of one batch of files, which then takes about 20 MB.
+
+With very many devices, a batch therefore has fewer files.
+"""
 
 
 class Dependency(NamedTuple):
@@ -68,7 +81,7 @@ class Dependency(NamedTuple):
 
 
 class DatabaseReader:
-    """Some devices of one database as they were when the reader was opened.
+    """Reads some devices of one database, as they were when the reader was opened.
 
     A table of parts takes memory for each device in each file. So a caller asks for the parts of one batch of files
     after the other (`walk`, `spans`). Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
@@ -79,9 +92,14 @@ class DatabaseReader:
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
         self.results = access.statistics
-        """The cache for small results. Decoded columns do not displace them."""
+        """The cache for small results, which decoded columns do not displace."""
         self.widened = view.widened
-        """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
+        """The series whose type was widened.
+
+        A caller that has looked up its series earlier must check their types here.
+
+        In a former type, a series looks empty.
+        """
         self.timeline = Timeline(view.database, view.files, summaries, self.devices)
         self._view = view
         self._access = access
@@ -93,11 +111,11 @@ class DatabaseReader:
         """The files of the last table of parts."""
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
         self._sources: list[Source] = [*self._blocks]
-        """The oldest comes first."""
+        """The files and memory blocks of the last table of parts, oldest first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
-        """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
+        """The sorted keys of parts, and for each key the rows of a newer part within that part's time range."""
         self._sharing = self._covered
-        """The sorted keys of the parts on both sides of these pairs, and of bands that overlap each other."""
+        """The sorted keys of the parts that may share rows: covered parts, their covers, and overlapping bands."""
         self._on_close: Callable[[], None] | None = None
 
     def when_closed(self, action: Callable[[], None]) -> None:
@@ -118,7 +136,7 @@ class DatabaseReader:
         self._is_unread = np.array(is_unread) if any(is_unread) else None
 
     def over(self, rows: DeviceRows) -> "DatabaseReader":
-        """A reader of the same devices that has only these rows, which are merged already."""
+        """Return a reader of the same devices whose only data is `rows`, which must already be merged."""
         view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
         return DatabaseReader(view, self._access)
 
@@ -131,7 +149,10 @@ class DatabaseReader:
         return self.timeline.walk(first, last, points, newest_first=newest_first, most_files=most_files)
 
     def growing_batches(self, first: int, last: int, wanted: Wanted, *, newest_first: bool) -> Iterator[FileBatch]:
-        """Like `walk`, for a search that mostly ends early. Each batch meets about twice as many new sources."""
+        """Divide a time range into batches like `walk`, but begin small, for a search that mostly ends early.
+
+        Each batch meets about twice as many new sources as the one before it.
+        """
         for file_batch in self.walk(first, last, wanted, newest_first=newest_first):
             needed = file_batch._replace(files=()) if self._is_deleted(file_batch, wanted) else file_batch
             for span in _growing_spans(needed, self._blocks, newest_first=newest_first):
@@ -160,14 +181,16 @@ class DatabaseReader:
         )
 
     def rows_of(self, places: Positions | None = None) -> SeriesTable:
-        """For a walk that wants all rows of the devices at some positions, or of all devices."""
+        """Return the table of series that asks a walk for all rows of the devices at `places`, or of all devices."""
         places = np.arange(len(self.devices)) if places is None else places
         return SeriesTable.of_column([self.devices[at] for at in places.tolist()], ROW)
 
     def parts(
         self, first: int, last: int, files: Sequence[DataFile] | None = None, *, places: Positions | None = None
     ) -> Positions:
-        """The parts with times between two times, both included. With `places`, only those of these devices.
+        """Return the table of parts (row ranges of single devices) between two timestamps, both included.
+
+        With `places`, it has only the parts of the devices at these positions.
 
         `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
         The caller may name the `files` of a batch.
@@ -183,7 +206,7 @@ class DatabaseReader:
     def last_parts(
         self, first: int, last: int, files: Sequence[DataFile] | None = None, *, places: Positions | None = None
     ) -> Positions:
-        """Like `parts`, but for each device only from the time at which its last part begins.
+        """Return a table of parts like `parts`, but for each device only from the time at which its last part begins.
 
         The newest sources usually have the last rows of all devices, so the others need not be opened.
         """
@@ -202,7 +225,7 @@ class DatabaseReader:
         return self._with_covers(between(table, begins[table[:, DEVICE]], last))
 
     def stored_parts(self, file_batch: FileBatch, places: Positions) -> Iterator[tuple[Source, Positions]]:
-        """The parts of each source by itself, for an estimate. Newer sources may replace their points."""
+        """Yield each source with its parts for a batch, for an estimate. Newer sources may replace their points."""
         self._begin_table(*file_batch)
         for number, source in enumerate(self._sources):
             if len(parts := self._parts_in(number, places, file_batch.first, file_batch.last)):
@@ -210,17 +233,17 @@ class DatabaseReader:
 
     @property
     def max_time(self) -> int:
-        """No source has a later row."""
+        """An upper bound on the timestamps of all rows in files and in memory."""
         return max([self.timeline.files.max_time, *(block.max_time for block in self._blocks)])
 
     def first_stored_time(self, first: int, last: int) -> int | None:
-        """A time of a range before which no source has rows in it. None if no source reaches into the range."""
+        """Return a lower bound on the timestamps of the rows in a range, or None if no source overlaps it."""
         sources: list[DataFile | BlockSource] = [*self._blocks, *self.timeline.first_files(first, last)]
         times = [each.min_time for each in sources if each.min_time <= last and first <= each.max_time]
         return max(first, min(times)) if times else None
 
     def dependencies(self, first: int, last: int) -> frozenset[Dependency]:
-        """List all that decides the points of a range, apart from the schema and the rows in memory."""
+        """Return the files and deletions that determine the points of a time range, apart from schema and memory."""
         # A name does not tell the content: a repair or a new database can give it to another file.
         files = [
             Dependency(file.min_time, file.max_time, (file.name, file.digest, file.version, file.clean))
@@ -239,7 +262,10 @@ class DatabaseReader:
         return np.sort(np.concatenate([np.empty(0, TIME), *times]))
 
     def digests_in_memory(self, first: int, last: int) -> tuple[Times, Digests]:
-        """Like `times_in_memory`, with a digest of each row. See `memory_digests`."""
+        """Return the ascending timestamps of the rows in memory within a range, and a digest of each row.
+
+        See `memory_digests` for what a digest covers.
+        """
         chosen = self._rows_in_memory(first, last)
         return row_digests(ChosenRows(block.stored, block.clean, rows, devices) for block, rows, devices in chosen)
 
@@ -280,7 +306,10 @@ class DatabaseReader:
         return np.delete(parts, np.concatenate(removed), axis=0) if removed else parts
 
     def _relevant_hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
-        """The deletions that meet some parts. That of an unread series matters only if it may remove rows."""
+        """Return the deletions that overlap these parts.
+
+        The deletion of a series that the caller does not read is included only if it may remove whole rows.
+        """
         batches = self.lookup.hits(source, parts)
         is_unread = self._is_unread
         if is_unread is None:
@@ -289,14 +318,17 @@ class DatabaseReader:
         return (hits.where(~(is_unread[hits.measurements] & keeps_rows[hits.places])) for hits in batches)
 
     def _keeps_rows(self, source: Source, parts: Positions) -> Mask:
-        """True for the parts whose index proves that deletions of single series leave a value in each row."""
+        """Return a mask of the parts whose index proves that deletions of single series leave a value in each row."""
         deleted = self.lookup.single_measurements(self.lookup.hits(source, parts))
         if deleted and isinstance(source, FileSource):
             return source.is_filled_without(parts, deleted)
         return np.full(len(parts), not deleted)
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
-        """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
+        """Return the table with the memory rows of out-of-order devices merged into one sorted block.
+
+        Otherwise hundreds of blocks might overlap.
+        """
         in_memory = table[:, SOURCE] >= len(self._files)
         ordered, is_overlapped = by_device(table[in_memory])
         is_mixed = np.zeros(len(self.devices), np.bool_)
@@ -315,12 +347,18 @@ class DatabaseReader:
         return np.concatenate((table, between(self.add_rows(rows), first, last)))
 
     def add_rows(self, rows: DeviceRows) -> Positions:
-        """The parts of sorted rows that stand in for other parts. No deletion applies to them."""
+        """Add sorted rows as a new source that stands in for other parts, and return their parts.
+
+        No deletion applies to these rows.
+        """
         self._sources.append(BlockSource(MemoryBlock(rows, max([each.number for each in self._deletions], default=0))))
         return self._parts_in(len(self._sources) - 1, np.arange(len(self.devices)), LEAST_TIME, GREATEST_TIME)
 
     def _with_covers(self, table: Positions) -> Positions:
-        """Find the parts between whose first and last time a newer source has rows. Only its times are read."""
+        """Mark the parts within whose time range a newer source has rows, and return the table.
+
+        Only the timestamps of the newer source are read.
+        """
         order, is_overlapped = by_device(table)
         if not is_overlapped.any():
             return table
@@ -345,18 +383,21 @@ class DatabaseReader:
 
     @property
     def may_replace_points(self) -> bool:
-        """False if no two parts of the last table have a point in common. They may still share rows."""
+        """True if a part of the last table may replace points of another one.
+
+        Even if this is False, parts may still have different columns of the same row.
+        """
         return len(self._covered) > 0
 
     def may_share_rows(self, parts: Positions) -> Mask:
-        """False for the parts whose rows have no cell in another source."""
+        """Return a mask of the parts whose rows may have cells in another source, too."""
         if not len(self._sharing):
             return np.zeros(len(parts), np.bool_)
         keys = part_keys(parts)
         return self._sharing.searchsorted(keys) < self._sharing.searchsorted(keys, "right")
 
     def with_exact_rows(self, parts: Positions, check: Callable[[], None]) -> Positions:
-        """The parts that have rows from `FIRST` to `LAST`, with a `BEGIN` and `END` that enclose exactly these."""
+        """Return the parts with `BEGIN` and `END` narrowed to their rows from `FIRST` to `LAST`, without empty ones."""
         is_cut = parts[:, WHOLE] == 0
         if not is_cut.any():
             return parts
@@ -370,11 +411,11 @@ class DatabaseReader:
         return found
 
     def chunks(self, parts: Positions) -> Iterator[Chunk]:
-        """The parts of a table, divided by the chunks in which they are."""
+        """Split a table of parts by the chunks in which they lie."""
         return chunks_of(parts, self._sources)
 
     def files(self, parts: Positions) -> Iterator[tuple[FileSource, Positions]]:
-        """The parts of a table, divided by the files in which they are."""
+        """Split a table of parts by the files in which they lie, and skip those in memory."""
         for chunk in chunks_of(parts, self._sources, 1):
             if isinstance(chunk.source, FileSource):
                 yield chunk.source, chunk.parts
@@ -457,7 +498,7 @@ class DatabaseReader:
         return bool(self.lookup.single_measurements(self.lookup.hits(chunk.source, unproven)))
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
-        """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
+        """Yield each newer chunk that repeats a device and timestamp of these parts, and the rows on both sides."""
         low, high = (self._covered.searchsorted(part_keys(parts), side) for side in ("left", "right"))
         covers = self._covers[ranges(low, high - low)]
         for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
@@ -470,9 +511,10 @@ class DatabaseReader:
                 yield newer, rows[is_same], theirs[is_same]
 
     def key_of(self, chunk: Chunk) -> Hashable:
-        """The key for results over the visible rows of a chunk, or None if the next query is unlikely to need them.
+        """Return the cache key for results over a chunk's visible rows, or None if they are not worth caching.
 
-        Only parts of files with all their times have one, and no newer source may replace their points.
+        Only parts of files that are read with all their timestamps have a key, and no newer source may replace their
+        points.
         """
         source, parts = chunk.source, chunk.parts
         if not isinstance(source, FileSource):
@@ -494,7 +536,7 @@ class DatabaseReader:
         return source.key_of(chunk.number), len(parts), digest.digest()
 
     def fits_cache(self, parts: Positions, columns: int) -> bool:
-        """True if the next query may find everything in the cache that must be decoded for these parts."""
+        """Return True if all that must be decoded for these parts fits into the cache, for the next query to find."""
         column_bytes = sum(
             chunk.source.reader.column_bytes(chunk.number)
             for chunk in self.chunks(parts)
@@ -504,7 +546,10 @@ class DatabaseReader:
 
 
 def _growing_spans(file_batch: FileBatch, blocks: Sequence[BlockSource], *, newest_first: bool) -> Iterator[Span]:
-    """Divide the times of a file batch from one end on, at the first, second, fourth and so on of its sources."""
+    """Divide the time range of a batch from one end, at the edge of its second, third, fifth source, and so on.
+
+    So each range meets about twice as many sources as the one before it.
+    """
     first, last, files = file_batch
     sources: list[DataFile | BlockSource] = [*files, *blocks]
     sources = [each for each in sources if each.min_time <= last and first <= each.max_time]
@@ -531,7 +576,7 @@ def _are_in_order(sources: Sequence[Source]) -> bool:
 
 
 def _rows_within(begins: Positions, ends: Positions, count: int) -> Mask:
-    """True for each of so many rows that lies in one of some ranges. These may overlap."""
+    """Return a mask over `count` rows that is True in the ranges from `begins` to `ends`. They may overlap."""
     order = np.argsort(begins)
     ends = np.maximum.accumulate(ends[order])
     # Each range begins where the earlier ones end, at the earliest. So no row is listed twice.
@@ -546,5 +591,5 @@ def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
 
 
 def part_keys(parts: Positions) -> Positions:
-    """A number for each part that no other one has."""
+    """Return a unique number for each part of a table."""
     return parts[:, SOURCE] << 32 | parts[:, NUMBER]

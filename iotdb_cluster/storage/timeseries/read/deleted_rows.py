@@ -35,7 +35,7 @@ _NO_DELETIONS = DatabaseDeletions()
 
 
 def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
-    """Of the deletions that concern the database of a file, those that may hide some of its points."""
+    """Return those of a database's deletions that may hide points of this file."""
     return [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
 
 
@@ -46,14 +46,18 @@ def is_deleted_whole(file: DataFile, deletions: Sequence[Deletion]) -> bool:
 
 
 def uncounted(file: DataFile) -> DataFile:
-    """A file that a new deletion may affect. A survey will count its rows."""
+    """Return the file with its count of deleted rows cleared, because a new deletion may affect it.
+
+    A survey will count the rows again.
+    """
     return file if file.facts is None else replace(file, facts=replace(file.facts, deleted=None))
 
 
 def surveyed(file: DataFile, index: FileIndex, known: DatabaseDeletions = _NO_DELETIONS) -> DataFile:
-    """A file with all its facts.
+    """Return the file with its facts filled in from its index, including the estimate of its deleted rows.
 
-    If the deletions turn out to remove nothing, the file has applied them, and gets their last number as its `clean`.
+    If the deletions turn out to remove nothing, the file counts as having applied them, and gets their last number as
+    its `clean`.
     """
     facts = file.facts or facts_of(index, file.size)
     file = replace(file, facts=replace(facts, deleted=NO_DELETED_ROWS))
@@ -97,7 +101,10 @@ def _has_all_devices(deletion: Deletion, file: DataFile) -> bool:
 
 
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
-    """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
+    """Estimate how many rows of a file a deletion removes. A result of zero is exact.
+
+    A row counts in part if it keeps other values.
+    """
     parts, count = index.parts, 0.0
     for is_matching, measurement in affected_devices(index.devices, deletion.target):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))

@@ -1,4 +1,4 @@
-"""Finds the deletions that meet the parts of a source, without a loop over deletions or parts.
+"""Finds the deletions that overlap the row ranges (parts) of a source, without a loop over deletions or parts.
 
 Deletions with the same devices share a *device set*. One table lists the sets of each device, and another one the
 deletions of each set. So the size is a sum, not a product: few patterns match a device, however often they are deleted.
@@ -23,11 +23,11 @@ ALL_MEASUREMENTS = 0
 """The position of `WILDCARD` in `DeletionLookup.measurements`."""
 
 PAIRS_AT_ONCE = 1 << 18
-"""About so many pairs of a part and a deletion are compared in one step. That limits the memory."""
+"""The approximate number of pairs of a part and a deletion that are compared in one step, to limit the memory."""
 
 
 class Hits(NamedTuple):
-    """Pairs of a part and a deletion that has its device and some of its times."""
+    """The pairs of a part (a device's run of rows) and a deletion that affects it, as parallel arrays."""
 
     places: Positions
     """The position of the part."""
@@ -42,12 +42,12 @@ class Hits(NamedTuple):
 
 
 class DeletionLookup:
-    """The deletions of some sorted devices. It never changes, so readers share it."""
+    """An index of the deletions that affect some sorted devices. It never changes, so readers share it."""
 
     def __init__(self, devices: tuple[str, ...], deletions: Sequence[Deletion]) -> None:
         places = {WILDCARD: ALL_MEASUREMENTS}
         numbers_of_sets: dict[bytes, int] = {}
-        """By the positions of their devices."""
+        """The number of each device set, keyed by the positions of its devices."""
         rows: list[tuple[int, int, int, int, int]] = []
         for target, alike in _by_target(deletions).items():
             for is_affected, measurement in affected_devices(devices, target):
@@ -58,7 +58,7 @@ class DeletionLookup:
         self._last_number = max([row[1] for row in rows], default=None)
         table = np.array(sorted(rows), np.int64).reshape(-1, 5)
         self._sets, self._numbers, self._since, self._until, self._measurements = table.T.copy()
-        """They have an entry for each set and each of its deletions, sorted by set."""
+        """Parallel arrays with an entry for each device set and each of its deletions, sorted by set."""
         self._set_count = len(numbers_of_sets)
         members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
         self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))
@@ -67,11 +67,11 @@ class DeletionLookup:
         return self._last_number is not None and bool(((self._since <= last) & (self._until >= first)).any())
 
     def hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
-        """The deletions that meet some parts of a source between their `FIRST` and `LAST`, usually in one batch."""
+        """Yield the deletions that overlap a source's parts between their `FIRST` and `LAST`, usually in one batch."""
         return self.hits_after(source.clean, source.min_time, source.max_time, parts)
 
     def hits_of_devices(self, clean: int, first: int, last: int, devices: Positions) -> Iterator[Hits]:
-        """Like `hits_after`, as if each of these devices had one part from `first` to `last`."""
+        """Yield the deletions after the number `clean` that affect these devices between `first` and `last`."""
         parts = np.zeros((len(devices), NO_PARTS.shape[1]), np.int64)
         parts[:, DEVICE] = devices
         parts[:, FIRST], parts[:, LAST] = first, last
@@ -83,7 +83,7 @@ class DeletionLookup:
         return {self.measurements[number] for number in numbers - {ALL_MEASUREMENTS}}
 
     def hits_after(self, clean: int, first: int, last: int, parts: Positions) -> Iterator[Hits]:
-        """Like `hits`, for the deletions after the number `clean`, and for parts that lie between two times."""
+        """Yield the deletions after the number `clean` that overlap these parts, which lie from `first` to `last`."""
         if self._last_number is None or self._last_number <= clean or not len(parts):
             return
         is_in_span = (self._since <= last) & (self._until >= first)
@@ -112,7 +112,10 @@ class DeletionLookup:
 
 
 def deletion_lookup(devices: tuple[str, ...], deletions: tuple[Deletion, ...]) -> DeletionLookup:
-    """Clients repeat their queries far more often than they delete, so the last results are kept."""
+    """Return the `DeletionLookup` for these devices and deletions.
+
+    Clients repeat their queries far more often than they delete, so the last results are cached.
+    """
     return _cached_lookup(devices, deletions) if deletions else _NO_DELETIONS
 
 

@@ -61,7 +61,7 @@ class DeviceScanner:
 
     @contextmanager
     def opened(self) -> Iterator[PageReader | None]:
-        """One state of the devices. None if the store has none of them."""
+        """Open a `PageReader` on one state of the scan's devices, or give None if the store has none of them."""
         devices = self.scan.devices
         with ExitStack() as stack:
             readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices)]
@@ -131,7 +131,10 @@ def _newest_parts(pages: PageReader, search: RowSearch) -> Positions:
 
 
 def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
-    """Let statistics give single rows, if these fit into a page, and no other columns decide whether they exist."""
+    """Replace parts of a single row by rows that are built from the file's statistics, which saves decoding.
+
+    That is done only if these rows fit into a page, and no other columns decide whether they exist.
+    """
     columns = pages.columns
     count = int(np.count_nonzero(parts[:, FIRST] == parts[:, LAST]))
     if not 0 < count * int(columns.widths[-1]) <= limits.cells or not columns.row_rule.are_all:

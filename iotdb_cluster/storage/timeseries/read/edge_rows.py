@@ -18,7 +18,10 @@ from iotdb_cluster.types.schema import DataType
 
 
 def with_edge_rows(reader: DatabaseReader, parts: Positions, keys: Sequence[ColumnKey]) -> Positions:
-    """Replace the parts of which only the first or the last row counts by rows in memory, which have only `keys`."""
+    """Replace the file parts of which only the first or last row is wanted by rows built from statistics.
+
+    The new rows are in memory, and have only the columns `keys`.
+    """
     tables = [reader.in_memory(parts)]
     for file, own in reader.files(parts):
         is_edge = _are_edges(reader, file, own)
@@ -63,7 +66,10 @@ def _rows_of(reader: DatabaseReader, file: FileSource, edges: Positions, keys: S
 
 
 def _texts_of(reader: DatabaseReader, file: FileSource, edges: Positions, key: ColumnKey) -> Column:
-    """Statistics have no strings, so this column is read. The index says in which row each edge lies."""
+    """Read a text column's values for the first or last rows of parts, because statistics have no strings.
+
+    The index says in which row each of them lies.
+    """
     stored = file.reader.index.parts
     values, valid = blank(len(edges), key[1]), np.ones(len(edges), np.bool_)
     end = 0

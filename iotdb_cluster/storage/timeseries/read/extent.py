@@ -12,7 +12,10 @@ _EXACT_FILES = 512
 
 @dataclass(frozen=True, slots=True)
 class Extent:
-    """`rows_in_files` counts all rows of each part of a file that must be read."""
+    """The amount of data that a read of a series must process.
+
+    `rows_in_files` counts all rows of each part of a file that must be read.
+    """
 
     files: frozenset[str] = frozenset()
     rows_in_files: int = 0
@@ -28,9 +31,9 @@ class Extent:
 
 
 def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
-    """How much a reader of this series must read between two times, both included.
+    """Estimate how much a reader of this series must read between two timestamps, both included.
 
-    To load the indexes of years would take minutes. So after the first files, one of each kind stands for many.
+    Loading the indexes of years would take minutes. So after the first files, one of each kind stands for many.
     """
     files: set[str] = set()
     rows = 0

@@ -35,17 +35,20 @@ _LAST_VALUE = ("last",)
 
 
 class LastPoints:
-    """The last point of each series of a table, as far as it was found. Where `is_found` is false, nothing counts."""
+    """Collects the last point of each series of a table. Where `is_found` is False, time and value are meaningless."""
 
     def __init__(self, series: SeriesTable, count_strings: Callable[[int], None] = lambda size: None) -> None:
-        """`count_strings` learns by how many bytes the found strings grow. It may raise to stop the search."""
+        """Begin with no points. `count_strings` is called with the growth of the found strings in bytes.
+
+        It may raise to stop the search.
+        """
         self.series = series
         self._count_strings = count_strings
         self.is_found = np.zeros(len(series), np.bool_)
         self.times = np.zeros(len(series), TIME)
         types = {data_type for _, data_type in series.keys}
         self.values: dict[DataType, Values] = {data_type: blank(len(series), data_type) for data_type in types}
-        """Each series has its value in the array of its type."""
+        """One array of values for each data type. Each series has its value in the array of its own type."""
 
     def put(self, positions: Positions, other: "LastPoints") -> None:
         """Take over the points of another table, whose series are at these positions here."""
@@ -69,7 +72,10 @@ class _Wanted(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class LastPointSearch:
-    """Searches between two times, both included. `check` is called between chunks, and may stop the search."""
+    """Searches for the last points of many series between two timestamps, both included.
+
+    `check` is called between chunks, and may stop the search.
+    """
 
     points: LastPoints
     open_devices: OpenDevices
@@ -77,7 +83,7 @@ class LastPointSearch:
     last: int
     check: Callable[[], None]
     row_rule: RowRule | None = None
-    """Needed if `ROW` is among the keys."""
+    """The rule that says which rows exist. It is needed if `ROW` is among the keys."""
 
     def run(self, wanted: Positions, decided_by: Positions | None = None) -> None:
         """Find the last points of the series at these positions.
@@ -100,7 +106,10 @@ class LastPointSearch:
     def _search_database(
         self, reader: DatabaseReader, in_table: Positions, wanted: Positions, decided_by: Positions | None
     ) -> None:
-        """`in_table` has the position in the table of each device of the reader. `wanted` is sorted by device."""
+        """Search one database for the last points of the `wanted` series, which are sorted by device.
+
+        `in_table` has the position in the table of each device of the reader.
+        """
         points, series = self.points, self.points.series
         is_here = np.zeros(len(series.devices), np.bool_)
         is_here[in_table] = True
@@ -146,7 +155,10 @@ class LastPointSearch:
             reader.widened.check_current(series.keys[number], devices)
 
     def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: Positions, part_of: Positions) -> None:
-        """`part_of` has, for each wanted series, the position of its device's part in the chunk."""
+        """Search one chunk for later points of the `wanted` series.
+
+        `part_of` has, for each wanted series, the position of its device's part in the chunk.
+        """
         points, source, parts = self.points, chunk.source, chunk.parts
         may_be_later = ~points.is_found[wanted] | (points.times[wanted] < parts[part_of, LAST])
         wanted, part_of = wanted[may_be_later], part_of[may_be_later]
@@ -181,7 +193,10 @@ class LastPointSearch:
             self._take_last_rows(chunk, of_last_rows)
 
     def _take_last_rows(self, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
-        """For series with a value in the last row of their part. The index has its time, so no times are read."""
+        """Take the last points of the series that have a value in the last row of their part.
+
+        The index has that row's timestamp, so no timestamps are read.
+        """
         columns = chunk.source.columns(chunk.number, list(wanted), keep=True)
         for (key, (series, places)), column in zip(wanted.items(), columns, strict=True):
             assert column is not None, "the column is filled"

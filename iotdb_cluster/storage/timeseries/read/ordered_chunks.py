@@ -19,14 +19,17 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 
 
 class OrderedChunks:
-    """The rows from `first` to `last`. Devices are given by their positions in the reader."""
+    """Reads the rows of many devices from `first` to `last` in order of time, without merging them.
+
+    Devices are given by their positions in the reader.
+    """
 
     def __init__(self, reader: DatabaseReader, first: int, last: int, check: Callable[[], None]) -> None:
         self._reader = reader
         self._batches = list(reader.walk(first, last, reader.rows_of))
         is_unordered = np.zeros(len(reader.devices), np.bool_)
         self._first_parts = NO_PARTS
-        """The table of the first batch. It is made last, so that `pages` can begin with it."""
+        """The table of parts of the first batch. It is built last, so that it is still valid when `pages` begins."""
         for batch in reversed(self._batches):
             check()
             parts = self._first_parts = self._parts_of(batch)
@@ -37,7 +40,10 @@ class OrderedChunks:
         """The devices whose parts do not follow each other. The pages leave them out."""
 
     def pages(self, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
-        """Some devices, and their next rows. A row may lack a value in all of these columns. Call it only once."""
+        """Yield pages of rows, each with the positions of its devices. Call this method only once.
+
+        A row may lack a value in all of the columns `keys`.
+        """
         for number, batch in enumerate(self._batches):
             parts = self._parts_of(batch) if number else self._first_parts
             yield from self._pages_of(parts[~self._is_unordered[parts[:, DEVICE]]], keys)
@@ -61,7 +67,7 @@ class OrderedChunks:
 
 
 def _by_start_of_source(parts: Positions) -> Positions:
-    """Sort the sources by their first time. A file with old points may be the newest one."""
+    """Sort a table of parts by the first timestamp of their sources. A file with old points may be the newest one."""
     starts = np.full(parts[:, SOURCE].max(initial=0) + 1, GREATEST_TIME)
     np.minimum.at(starts, parts[:, SOURCE], parts[:, FIRST])
     found: Positions = parts[np.argsort(starts[parts[:, SOURCE]], kind="stable")]

@@ -13,7 +13,7 @@ _NO_TILE = 0
 
 
 def by_device(parts: Positions) -> tuple[Positions, Mask]:
-    """The order of parts by device and first time. In this order, true for those that overlap with the next one."""
+    """Return the order of parts by device and first time, and in that order a mask of those that overlap the next."""
     order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
     device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
     is_overlapped = np.zeros(len(parts), np.bool_)
@@ -38,7 +38,11 @@ def overlaps_any(parts: Positions, others: Positions) -> Mask:
 
 
 class Overlaps:
-    """For a table of parts and the result of `by_device`. `files` are its first sources, and memory follows."""
+    """Finds the parts of a table that overlap in time with another part of the same device.
+
+    `order` and `is_overlapped` are the result of `by_device`. `files` are the table's first sources, and memory follows
+    them.
+    """
 
     def __init__(self, parts: Positions, order: Positions, is_overlapped: Mask, files: Sequence[DataFile]) -> None:
         self._parts = parts
@@ -49,7 +53,7 @@ class Overlaps:
         (self._at,) = is_overlapped.nonzero()
         device_ends = device.searchsorted(device[self._at], "right")
         self._ends = searched(first, self._at, device_ends, last[self._at], "right")
-        """In `order`, each part of `_at` overlaps with the following ones up to here."""
+        """For each part of `_at`, the position in `order` up to which the following parts overlap it."""
 
     def all_parts(self) -> Positions:
         """The positions of all parts that overlap with another one."""
@@ -73,16 +77,20 @@ class Overlaps:
         return older[by_newer], newer[by_newer]
 
     def _pairs_among(self, places: Positions, candidates: Positions) -> tuple[Positions, Positions]:
-        """Pair the parts at some places of `_at` with those of some ascending places in `order` that they overlap."""
+        """Pair the parts at `places` of `_at` with the `candidates` (places in `order`) that they overlap.
+
+        The candidates must ascend.
+        """
         at = self._at[places]
         begins = candidates.searchsorted(at, "right")
         counts = candidates.searchsorted(self._ends[places]) - begins
         return self._order[at.repeat(counts)], self._order[candidates[ranges(begins, counts)]]
 
     def _pairs_beside_tiles(self) -> tuple[Positions, Positions]:
-        """Each of a device's bands overlaps with all others. But files of one version have no point in common.
+        """Return the overlapping pairs of parts that may have a point in common, when some of the files are tiles.
 
-        Neither have bands whose ranges of measurements lie apart.
+        Each of a device's bands overlaps with all others. But tiles of one version have no point in common, and neither
+        have bands whose ranges of measurements lie apart.
         """
         versions = sorted({file.version for file in self._files if file.is_tile})
         numbers = {version: number for number, version in enumerate(versions, 1)}

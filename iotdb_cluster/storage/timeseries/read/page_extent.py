@@ -12,21 +12,26 @@ from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 from iotdb_cluster.types.devices import RowChoice
 
 TESTED_PAGES = 16
-"""With a condition, a page may test so many times its own cells."""
+"""The factor by which a page with a condition may test more cells than it can hold."""
 
 INDEXES_MAX_BYTES = 32 << 20
-"""A page holds the indexes of its files. It ends where they reach this size, even if it has few rows."""
+"""The size of file indexes at which a page ends, even if it has few rows. A page holds all of them in memory."""
 
 
 class PageExtent(NamedTuple):
-    """The first devices of a request, and the files with their rows. Only a single device ends before the range."""
+    """How far one page of a scan can reach: the number of leading devices, and the files with their rows.
+
+    The batch ends before the scan's range does only if the page has a single device.
+    """
 
     device_count: int
     batch: FileBatch
 
 
 def page_extent(pages: PageReader, limits: PageLimits, first: int, last: int) -> PageExtent:
-    """Walk through a range, and drop the last devices whenever the rows so far exceed the page.
+    """Find the devices and files that one page can cover.
+
+    It walks through the time range, and drops the last devices whenever the rows so far exceed the page.
 
     A page has the devices in the order of the request, each with all its times. So once the first device alone fills
     the page, no later file matters.

@@ -35,13 +35,13 @@ from iotdb_cluster.types.schema import DataType
 Page = TypeVar("Page")
 
 _SHRINK = 4
-"""If the strings in a page of aggregates or newest rows are too long, it is read again with a fraction of its rows."""
+"""The divisor by which a page of aggregates or newest rows shrinks when its strings are too long."""
 
 _NARROWED_PAGES = 16
-"""The parts for so many pages are narrowed at first, and so many times more in each further step."""
+"""The number of pages whose parts are narrowed to exact rows at first, and the factor for each further step."""
 
 _TESTED_PAGES = (1, 2, 4, 8, 16, 16, 16)
-"""With a condition, the rows of so many pages are tested in each step, until enough of them have passed.
+"""The number of pages whose rows are tested against a condition in each step, until enough rows have passed.
 
 A page ends after the last step even if it is empty, so that no request runs into its time limit.
 """
@@ -49,10 +49,10 @@ A page ends after the last step even if it is empty, so that no request runs int
 
 @dataclass(frozen=True, slots=True)
 class PageLimits:
-    """A page has at least one row, even if that exceeds a limit."""
+    """The limits on the size of a page of rows. A page has at least one row, even if that exceeds a limit."""
 
     cells: int
-    """Rows times columns, including the times and the empty cells."""
+    """The maximum of rows times columns, including the timestamps and the empty cells."""
     text_bytes: int
 
 
@@ -72,7 +72,7 @@ class PageStrings:
         self._cells = min(cells, limits.cells)
 
     def count(self, size_bytes: int) -> None:
-        """Add more bytes. Raises `TextsTooLong` beyond the limit."""
+        """Count more bytes of strings. Raises `TextsTooLong` if they exceed the limit and the page can shrink."""
         self._left_bytes -= size_bytes
         if self._left_bytes < 0 and self._can_shrink:
             raise TextsTooLong(self._cells)
@@ -95,7 +95,7 @@ class _Position(NamedTuple):
 
 
 class PageReader:
-    """Chooses the parts of a page, merges their times, and then copies each value to its row.
+    """Builds the pages of a scan: it chooses the parts, merges their timestamps, and copies each value to its row.
 
     `check` is called between chunks, and may stop the scan.
     """
@@ -111,7 +111,7 @@ class PageReader:
         """For each device of the reader, its position in the request."""
 
     def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
-        """All rows of some parts. The `counts` of each page begin with the first device of the request."""
+        """Yield all rows of these parts in pages. The `counts` of each page begin with the request's first device."""
         while len(parts):
             page = self.page(parts, limits)
             if len(page.times):
@@ -122,12 +122,15 @@ class PageReader:
                 parts = self.parts_from(parts, len(page.counts) - 1, page.resume)
 
     def parts_from(self, parts: Positions, device: int, time: int) -> Positions:
-        """What remains of some parts from a device of the request on, and for this device from a time on."""
+        """Return the parts that remain when a scan resumes at the request's device `device` and, for it, at `time`."""
         parts = parts[self.in_request[parts[:, DEVICE]] >= device]
         return between(parts, np.where(self.in_request[parts[:, DEVICE]] == device, time, LEAST_TIME), GREATEST_TIME)
 
     def page(self, parts: Positions, limits: PageLimits) -> DevicePage:
-        """The first rows of some parts that pass the condition. Parts that share rows must be given together."""
+        """Return a page with the first rows of these parts that pass the condition.
+
+        Parts that share rows must be given together.
+        """
         row_filter = self.columns.filter
         if row_filter is None:
             parts, end = self._first_exact_parts(parts, limits.cells)
@@ -145,10 +148,10 @@ class PageReader:
         return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
 
     def _first_exact_parts(self, parts: Positions, most_cells: int) -> tuple[Positions, _Position | None]:
-        """Like `_first_parts`, but the parts are narrowed to their wanted rows.
+        """Return the leading parts that fit into `most_cells`, and where the rest begins.
 
-        That decodes their times, and a short range cuts a long part of each device in a tile. So it is done only for
-        the first devices, and for more until the page is full.
+        The parts are narrowed to their wanted rows. That decodes their timestamps, and in a tile a short range cuts a
+        long part of each device. So it is done only for the first devices, and for more until the page is full.
         """
         devices = self.in_request[parts[:, DEVICE]]
         stored_cells = _NARROWED_PAGES * most_cells
@@ -162,7 +165,7 @@ class PageReader:
             stored_cells *= _NARROWED_PAGES
 
     def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
-        """True for the parts that fit into so many cells, and where the first of the others begins."""
+        """Return a mask of the leading parts that fit into `most_cells`, and where the first of the others begins."""
         is_taken = np.ones(len(parts), np.bool_)
         rows = parts[:, END] - parts[:, BEGIN]
         if int(rows.sum()) * int(self.columns.widths[-1]) <= most_cells:
@@ -179,7 +182,10 @@ class PageReader:
     def _first_passing(
         self, row_filter: RowFilter, parts: Positions, most_cells: int
     ) -> tuple[Positions, _Position | None]:
-        """Like `_first_parts`, but the parts are narrowed to the rows that pass, as far as that is known unmerged."""
+        """Return the leading parts that fit into `most_cells` after filtering, and where the rest begins.
+
+        The parts are narrowed to the rows that pass, except for those that can only be tested after a merge.
+        """
         reader = self.reader
         bands = UntestedBands(reader, parts, row_filter)
         waiting = row_filter.candidates(reader, bands.tested, bands.must_be_merged)
@@ -316,12 +322,12 @@ class _PageBuilder:
         return len(self.exists)
 
     def keep_passing(self, row_filter: RowFilter) -> None:
-        """Let only the rows exist that pass a filter."""
+        """Mark only the rows that pass the filter as existing."""
         tested = {key: Column(self.values[key], self._valid[key]) for key in row_filter.keys}
         self.exists = row_filter.holds(tested, len(self.exists))
 
     def columns(self, keys: Sequence[ColumnKey]) -> dict[ColumnKey, Column]:
-        """Some columns with only the rows that exist."""
+        """Return these columns with only the rows that exist."""
         return {key: kept_rows(self.values[key], self._valid[key], self.exists) for key in keys}
 
 
@@ -352,7 +358,7 @@ def _merged(of_parts: Positions, counts: Positions, times: Times) -> tuple[Posit
 
 
 def _as_slice(positions: Positions) -> Positions | slice:
-    """A slice if the positions are consecutive. It copies several times as fast."""
+    """Return a slice if the positions are consecutive, else the positions. A slice copies several times as fast."""
     is_run = (np.diff(positions) == 1).all()
     return slice(int(positions[0]), int(positions[-1]) + 1) if is_run else positions
 

@@ -26,7 +26,10 @@ TEXT_POINT_BYTES = 66
 
 @dataclass(frozen=True, slots=True)
 class WholePart:
-    """A part of a file in which the series has points. A reader returns it if all of them count."""
+    """The rows of one device in a row group of a file, seen as the points of one series, and not decoded yet.
+
+    A reader returns it in place of points if all of its points count.
+    """
 
     reader: FileReader
     part: DevicePart
@@ -45,7 +48,10 @@ class WholePart:
         return self.reader.index.columns[self.measurement][1] is DataType.TEXT
 
     def statistics(self, names: Sequence[str]) -> RunStatistics:
-        """The points as one run, with the named partial aggregates. Decode only what index and statistics lack."""
+        """Return the statistics of the part's points as one run, with the named partial aggregates.
+
+        Only what the index and the stored statistics lack is decoded.
+        """
         reader, part = self.reader, self.part
         _, data_type = reader.index.columns[self.measurement]
         is_filled = reader.is_filled(part, self.measurement)
@@ -59,7 +65,7 @@ class WholePart:
         return RunStatistics(start, rows, first, last, partials)
 
     def bounds(self) -> tuple[Values, ...] | None:
-        """The least and the greatest value. None without statistics."""
+        """Return the least and the greatest value of the series in this part, or None if it has no statistics."""
         is_known = self.reader.has_statistics(self.part.rows)
         return tuple(self.statistics(("least", "greatest")).partials.values()) if is_known else None
 
@@ -86,7 +92,10 @@ class WholePart:
         return column.slice(0, count).present(times[:count]), int(times[count]) if count < len(times) else None
 
     def _times_between(self, first: int, last: int) -> tuple[Times, int]:
-        """The times in a range, and the row of the first one. They stay cached, because other series have the same."""
+        """Return the part's timestamps within a range, and the row of the first one.
+
+        They stay cached, because other series have the same timestamps.
+        """
         times = self.reader.times(self.part, keep=True)
         low = int(times.searchsorted(max(first, self.min_time), "left"))
         high = int(times.searchsorted(min(last, self.max_time), "right"))
@@ -119,14 +128,17 @@ class Segment:
 
     @property
     def whole(self) -> WholePart | None:
-        """The part of a file, if the segment has all of it."""
+        """The file's part if this segment covers all of it, otherwise None."""
         part = self.source
         return (
             part if isinstance(part, WholePart) and (part.min_time, part.max_time) == (self.first, self.last) else None
         )
 
     def load(self, max_bytes: int) -> "tuple[Points, Segment | None]":
-        """Decode the points. Strings of a file end at `max_bytes`, and then the rest of the segment comes, too."""
+        """Decode the segment's points, and return them with the undecoded rest of the segment, if any.
+
+        There is a rest only if the strings of a file exceed `max_bytes`.
+        """
         source = self.source
         if isinstance(source, Points):
             return source, None
@@ -154,7 +166,7 @@ def retained_bytes(points: Points) -> int:
 
 
 def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: DataType) -> list[Span]:
-    """Spans outside of which no point of these segments matches a filter, according to their statistics."""
+    """Return the time ranges of the segments that may have a point matching the filter, by their statistics."""
     known = [each.whole.bounds() if each.whole and data_type is not DataType.TEXT else None for each in segments]
     if not any(known):
         return [(each.first, each.last) for each in segments]
@@ -179,12 +191,15 @@ class SegmentMerge:
     """
 
     def __init__(self, segments: Iterator[Segment]) -> None:
-        """The `segments` are sorted by their first times. Those of one age do not overlap."""
+        """Begin to merge `segments`, which must be sorted by their first timestamps.
+
+        Those of one age must not overlap.
+        """
         self._segments = segments
         self._waiting: list[tuple[int, int, Segment]] = []
-        """A heap by first time and age. It has the next of `_segments`, and the rests of partly loaded ones."""
+        """A heap, by first timestamp and age, of the next of `_segments` and the rests of partly loaded ones."""
         self._loaded: list[_Loaded] = []
-        """The oldest comes first."""
+        """The decoded points that have not been returned yet, with the oldest source first."""
         self._wait(next(segments, None))
 
     @property
@@ -207,7 +222,7 @@ class SegmentMerge:
         return merged_points(self._take_complete_points()) if self._loaded else None
 
     def load(self, segment: Segment, max_bytes: int) -> Points:
-        """The first points of the segment whose turn it is. Its other points come as a later piece."""
+        """Decode and return the first points of the next segment. Its other points come as a later piece."""
         points, rest = segment.load(max_bytes)
         self._wait(rest)
         return points

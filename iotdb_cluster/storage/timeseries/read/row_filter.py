@@ -36,7 +36,10 @@ from iotdb_cluster.types.schema import DataType
 _COMPARABLE_TYPES = {bool: (DataType.BOOLEAN,), int: NUMBERS, float: NUMBERS, bytes: (DataType.TEXT,)}
 
 _TESTED_SHARE = 4
-"""Shared parts without statistics are tested in advance if statistics rule out so many times as many rows."""
+"""The factor by which the rows that statistics rule out must exceed those of shared parts without statistics.
+
+Only then are these parts tested in advance.
+"""
 
 
 class _Verdicts(NamedTuple):
@@ -52,7 +55,7 @@ class _ColumnTest(NamedTuple):
 
 
 class RowFilter:
-    """A condition with at least one term, bound to the readable columns of some devices."""
+    """Tests rows against a scan's condition, which has at least one term, in the readable columns of some devices."""
 
     def __init__(self, condition: Condition, readable: Sequence[ColumnKey]) -> None:
         known = set(readable)
@@ -77,13 +80,15 @@ class RowFilter:
         return rows
 
     def passing_runs(self, reader: DatabaseReader, chunk: Chunk) -> Positions:
-        """Divide the parts of a chunk into smaller ones, which have exactly the rows that pass."""
+        """Return the parts of a chunk, split into smaller parts that have exactly the rows that pass."""
         return runs_of(chunk, self.passing_rows(reader, chunk))
 
     def candidates(
         self, reader: DatabaseReader, parts: Positions, is_shared: Callable[[Positions], Mask] | None = None
     ) -> Positions:
-        """Leave out the parts of files in which no row can pass. Parts that share rows must be given together.
+        """Return the parts without those of files in which no row can pass.
+
+        Parts that share rows must be given together.
 
         `is_shared` tells the parts whose own cells do not decide that. By default, these are all that may share rows.
         """
@@ -134,7 +139,10 @@ class RowFilter:
         return reduce(and_, (overlaps_any(parts, parts[of_term]) for of_term in may_hold))
 
     def _holds_anywhere(self, chunk: Chunk) -> Mask:
-        """For each term and each part of a chunk, tell whether any stored cell fulfils the term, even a hidden one."""
+        """Return, for each term and each part of a chunk, whether a stored cell fulfils the term.
+
+        Deleted and replaced cells count, too.
+        """
         stored = zip(self.keys, chunk.source.columns(chunk.number, self.keys, keep=True), strict=True)
         low, high = int(chunk.parts[:, BEGIN].min()), int(chunk.parts[:, END].max())
         columns = {key: column.slice(low, high) for key, column in stored if column is not None}
@@ -144,7 +152,7 @@ class RowFilter:
 
 
 def runs_of(chunk: Chunk, rows: Positions) -> Positions:
-    """Divide the parts of a chunk into smaller ones, which have exactly those of some ascending rows."""
+    """Split the parts of a chunk into smaller parts that have exactly those of the ascending `rows` within them."""
     parts = chunk.parts
     part_of = parts[:, BEGIN].searchsorted(rows, "right") - 1
     is_inside = rows < parts[part_of, END]

@@ -28,7 +28,7 @@ _ONE_NEWEST = RowLimit(1, is_newest=True)
 
 
 class RowSearch:
-    """Searches the rows that exist and pass the condition, from the time `first` to `last`."""
+    """Finds the timestamps of a scan's newest or oldest rows that pass its condition, from `first` to `last`."""
 
     def __init__(self, pages: PageReader, limits: PageLimits, first: int, last: int) -> None:
         self._pages = pages
@@ -89,7 +89,7 @@ class RowSearch:
         return has_row, newest
 
     def _certain(self, parts: Positions) -> Positions:
-        """The parts whose `FIRST` and `LAST` are known to be the times of rows that count, and of no other part."""
+        """Return the parts whose `FIRST` and `LAST` are known to be timestamps of result rows of that part alone."""
         columns = self._pages.columns
         if columns.filter is not None or not columns.row_rule.are_all:
             return NO_PARTS
@@ -99,7 +99,9 @@ class RowSearch:
     def _rows(
         self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
     ) -> Iterator[tuple[Positions, Times]]:
-        """The devices and times of rows, each once. Those beyond the limit of their own device may be left out.
+        """Yield the devices and timestamps of the rows in these parts, each row once.
+
+        Rows beyond the limit of their own device may be left out.
 
         Before each read, `narrowed` tells which times of some parts still matter.
         """
@@ -125,7 +127,9 @@ class RowSearch:
     def _from_one_end(
         self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
     ) -> Iterator[Positions]:
-        """Divide parts by time: about a page of rows first, and then twice as long in each step.
+        """Yield the parts in slices of time, from the end that the limit wants.
+
+        The first slice has about a page of rows, and each further one is twice as long.
 
         Parts that share rows must be merged, and the bands of a device do so for a whole partition.
         """
@@ -161,35 +165,41 @@ class RowSearch:
 
 
 class _Ranking:
-    """Finds the time of the last row within a limit. Inside, times are ranks, of which the greater one is better."""
+    """Finds the timestamp of the last row that is within a limit on the newest or oldest rows.
+
+    Internally, timestamps are turned into ranks, of which the greater one is better.
+    """
 
     def __init__(self, limit: RowLimit) -> None:
         self._count = limit.count
         self._flip = 0 if limit.is_newest else -1
-        """XOR with it turns times into ranks, and back. Unlike a negation, it cannot overflow."""
+        """The value whose XOR turns timestamps into ranks, and back. Unlike a negation, that cannot overflow."""
         self._best = np.empty(0, TIME)
         self._floor: int | None = None
-        """Enough rows have at least this rank. So only rows of a greater one can still move the border."""
+        """A rank that enough rows are known to reach. Only rows of a greater rank can still move the border."""
 
     @property
     def border(self) -> int | None:
-        """None while there are too few rows."""
+        """The timestamp of the last row within the limit, or None while there are too few rows."""
         return None if self._floor is None else self._floor ^ self._flip
 
     def range_of_all(self) -> tuple[int, int]:
-        """The first and the last time of all rows, as long as they are too few."""
+        """Return the first and the last timestamp of all rows. It is valid only while they are fewer than the limit."""
         times = self._best ^ self._flip
         return int(times.min(initial=GREATEST_TIME)), int(times.max(initial=LEAST_TIME))
 
     def expect(self, times: Times) -> None:
-        """Note that there are rows at these times. `add` may still get them."""
+        """Move the border by rows that are known to exist at these timestamps, without adding them.
+
+        `add` may follow.
+        """
         self._best_with(times)
 
     def add(self, times: Times) -> None:
         self._best = self._best_with(times)
 
     def better_parts(self, parts: Positions) -> Positions:
-        """What some parts have beyond the border."""
+        """Return the parts narrowed to the timestamps that are better than the present border."""
         if self._floor is None:
             return parts
         if self._floor == GREATEST_TIME:

@@ -1,4 +1,4 @@
-"""Binds a scan to the schema, once for each kind of device."""
+"""Determines the columns that a scan returns and tests, once for each kind of device."""
 
 from collections.abc import Sequence
 from functools import cached_property
@@ -16,11 +16,11 @@ from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.schema import DataType
 
 _CELLS_OF_A_TEXT = 8
-"""A string counts as so many cells, because its length is unknown before it is read."""
+"""The number of cells that a string counts as, because its length is unknown before it is read."""
 
 
 def cells_of(data_type: DataType) -> int:
-    """How much a value counts for the size of a page."""
+    """Return the number of cells that one value of this type counts as in the size of a page."""
     return _CELLS_OF_A_TEXT if data_type is DataType.TEXT else 1
 
 
@@ -31,7 +31,7 @@ class ScanColumns:
         self._devices = scan.devices
         self.kind_of = schema.kind_of
         self.chosen: list[list[ColumnKey]] = []
-        """For each kind, the columns that the scan returns."""
+        """For each kind of device, the columns that the scan returns."""
         self.readable: list[list[ColumnKey]] = []
         readable: set[ColumnKey] = set()
         for kind in schema.kinds:
@@ -57,7 +57,10 @@ class ScanColumns:
         return 1 + added.cumsum()
 
     def used_measurements(self) -> set[str]:
-        """The measurements whose values the scan uses. With grants on single series, all of these decide on rows."""
+        """Return the measurements whose values the scan uses.
+
+        If the user may read only some series, all readable ones count, because they decide which rows exist.
+        """
         of_kinds = self.chosen if self.row_rule.are_all else self.readable
         return {name for keys in (*of_kinds, self.tested) for name, _ in keys}
 
@@ -70,7 +73,10 @@ class ScanColumns:
         return [{*keys, *self.tested} for keys in self.chosen]
 
     def series(self, devices: Positions, of_kinds: Sequence[Sequence[ColumnKey]]) -> SeriesTable:
-        """The series of the devices at some positions, given the columns of each kind. The keys are sorted."""
+        """Return the table of series for the devices at these positions, given the columns of each kind of device.
+
+        Its keys are sorted.
+        """
         kinds, kind_of = np.unique(self.kind_of[devices], return_inverse=True)
         present = [of_kinds[kind] for kind in kinds.tolist()]
         keys = sorted({key for own in present for key in own})

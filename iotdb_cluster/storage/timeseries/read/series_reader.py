@@ -29,10 +29,10 @@ BATCH_MAX_BYTES = 16 * 1024 * 1024
 """Limit on the values of one batch. It is below a quarter of the largest frame, so the rest of the frame fits, too."""
 
 _WALK_BYTES = 6_000
-"""The objects by which a reader keeps its place in the files."""
+"""The estimated memory of the objects by which a reader keeps its place in the files."""
 
 _TESTED_SEGMENTS = 16
-"""The statistics of about so many segments are compared with a condition at once."""
+"""The approximate number of segments whose statistics are compared with a condition at once."""
 
 
 class SeriesReader:
@@ -50,12 +50,12 @@ class SeriesReader:
         """The ascending spans that the caller has not skipped. None stands for all times."""
         self._file_batches: Iterator[Iterator[Segment]] | None = None
         self._merge: SegmentMerge | None = None
-        """That of the current batch of files."""
+        """The merge of the segments in the current batch of files."""
         self._ready: Points | Segment | None = None
-        """What the last batch has left of its last piece."""
+        """The rest of the last piece, which did not fit into the last batch of points."""
         self._ready_bytes = 0
         self._next_time = LEAST_TIME
-        """All matching points before this time were returned."""
+        """The timestamp at which the next read begins. All matching points before it were returned."""
         self._on_close: list[Callable[[], None]] = []
 
     @property
@@ -70,7 +70,7 @@ class SeriesReader:
         self._on_close.append(action)
 
     def unmatched(self, condition: Filter) -> list[Span]:
-        """Spans in which no point matches a filter, as far as that is known without reading points."""
+        """Return the time ranges in which no point matches a filter, as far as that is known without reading points."""
         if self._segments is None:
             return []
         data_type = self._segments.data_type
@@ -78,7 +78,10 @@ class SeriesReader:
         return spans_without([span for own in file_batches for span in matching_spans(own, condition, data_type)])
 
     def skip(self, spans: Iterable[Span]) -> None:
-        """Once, before the first read: the caller will drop all points in these spans. Replaced ones may come there."""
+        """Allow the reader to skip these time ranges, because the caller will drop all points in them.
+
+        Call it at most once, before the first read. Within these ranges, the reader may return replaced points.
+        """
         self._needed = spans_without(spans)
 
     def next_batch(self, max_pairs: int, max_bytes: int = BATCH_MAX_BYTES) -> tuple[Times, Values]:
@@ -123,7 +126,7 @@ class SeriesReader:
         return None
 
     def release(self, resume: int | None = None) -> None:
-        """Free all that was decoded. The next read finds its place again, in the same state of the series.
+        """Free everything that was decoded. The next read finds its place again, in the same state of the series.
 
         With `resume`, the caller gives the points of the last piece back from that time on.
         """
@@ -143,7 +146,7 @@ class SeriesReader:
             action()
 
     def _next(self, max_bytes: int) -> Points | Segment | None:
-        """The next points that match the condition, which may be none, or an unread segment. None at the end."""
+        """Return the next matching points, which may be empty, or an unread segment, or None at the end."""
         if self._ready is not None:
             ready, self._ready = self._ready, None
             return ready
@@ -187,7 +190,7 @@ def _candidates(segments: Iterator[Segment], condition: Filter, data_type: DataT
 
 
 def _overlapping_together(segments: Iterator[Segment]) -> Iterator[list[Segment]]:
-    """Divide segments that are sorted by their first times into short lists without a common time."""
+    """Group segments, which are sorted by their first timestamps, into short lists that do not overlap each other."""
     together: list[Segment] = []
     last = LEAST_TIME
     for segment in segments:
@@ -205,7 +208,10 @@ def _unread_rows(piece: Points | Segment) -> int:
 
 
 def _fitting(points: Points, most: int, room: int, *, least: int) -> tuple[int, int]:
-    """How many points fit into so many bytes, and their size. The first `least` ones always do."""
+    """Return how many of the first points fit into `room` bytes, up to `most`, and their size.
+
+    The first `least` points always fit.
+    """
     is_text = points.values.dtype.hasobject
     count = min(len(points), most, max(least, room // (TEXT_POINT_BYTES if is_text else POINT_BYTES)))
     if not is_text:

@@ -31,7 +31,7 @@ _Source = tuple[int, Iterator[Segment]]
 """A time before which a file or a memory table has no point, and its segments in order of time."""
 
 _FIRST_FILES = 2
-"""Many readers want only the first or the last points of their range. So they begin with a short batch."""
+"""The number of files in a reader's first batch. It is small, as many readers want only the first or last points."""
 
 
 class SeriesSegments:
@@ -48,11 +48,14 @@ class SeriesSegments:
         self._in_memory: list[Points] | None = None
         """The points of each memory table. None while they are not needed."""
         self._memory_first = LEAST_TIME
-        """No memory table has an earlier point."""
+        """A lower bound on the timestamps of the series' points in the memory tables."""
 
     @property
     def held_bytes(self) -> int:
-        """The content of strings does not count, because it belongs to the memory tables."""
+        """The memory of the points read from memory tables.
+
+        The content of strings belongs to the tables, and is left out.
+        """
         return sum([points.times.nbytes + points.values.nbytes for points in self._in_memory or ()])
 
     def restart_at(self, time: int) -> None:
@@ -61,7 +64,9 @@ class SeriesSegments:
         self._in_memory = None
 
     def by_file_batch(self, values: Filter | None, needed: Sequence[Span] | None = None) -> Iterator[Iterator[Segment]]:
-        """The segments of each batch by their first times: those that meet one of the ascending `needed` spans, or all.
+        """Yield, for each batch of files, its segments sorted by their first timestamps.
+
+        With `needed`, only the segments that overlap one of these ascending time ranges are included.
 
         Files are left out where summaries show that no point matches `values`.
         """
@@ -90,7 +95,10 @@ class SeriesSegments:
 
 
 def _by_first_time(sources: Iterable[_Source]) -> Iterator[Segment]:
-    """Merge the segments of sources that are sorted by their times. Unlike `heapq.merge`, it begins each one late."""
+    """Merge the segments of several sources by their first timestamps. The sources are sorted by their lower bounds.
+
+    Unlike `heapq.merge`, this starts a source only when its lower bound is reached.
+    """
     begun: list[tuple[int, int, Segment, Iterator[Segment]]] = []
 
     def advance(segments: Iterator[Segment]) -> None:
@@ -110,7 +118,7 @@ def _by_first_time(sources: Iterable[_Source]) -> Iterator[Segment]:
 
 
 def meets(spans: Sequence[Span], first: int, last: int) -> bool:
-    """True if a range shares a time with one of some ascending spans."""
+    """Return True if the range from `first` to `last` overlaps one of the ascending `spans`."""
     at = bisect_left(spans, first, key=itemgetter(1))
     return at < len(spans) and spans[at][0] <= last
 
@@ -128,7 +136,7 @@ def file_batches_of(
 
 
 def file_segments(view: SeriesView, access: FileAccess, file: DataFile, span: Span, age: int = 0) -> Iterator[Segment]:
-    """The parts of a file in which the series has points during a span, each with the times of it that count."""
+    """Yield a segment for each part of a file in which the series has points within `span`, without deleted ranges."""
     spans = spans_left(view.deletions, file.clean, *span)
     if not meets(spans, file.min_time, file.max_time):
         return
@@ -157,7 +165,10 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> Poin
 
 
 def _last_of_batch(view: SeriesView, access: FileAccess, batch: FileBatch) -> Point | None:
-    """Late points give old partitions the newest versions. So files are searched by time, and versions break ties."""
+    """Return the series' last point in a batch of files, or None.
+
+    Late points give old partitions the newest versions. So files are searched by time, and versions break ties.
+    """
     found: Point | None = None
     version = inf
     for file in sorted(batch.files, key=lambda file: -file.max_time):
@@ -186,7 +197,10 @@ def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: i
 
 
 def _has_series(view: SeriesView, index: FileIndex) -> bool:
-    """True if a file has the series. A column of a type that it never had belongs to a deleted one."""
+    """Return True if a file has the series.
+
+    A column of a type that the series never had belongs to a deleted series.
+    """
     found = index.columns.get(view.measurement)
     if found is None:
         return False
@@ -212,7 +226,7 @@ def _parts_between(view: SeriesView, index: FileIndex, first: int, last: int) ->
 
 
 def _parts_with_values(view: SeriesView, index: FileIndex, positions: Iterable[int]) -> Iterator[DevicePart]:
-    """Those of some parts in which the series has a value. A device may write it rarely."""
+    """Yield the parts at these positions in which the series has a value. A device may write the series rarely."""
     for position in positions:
         (part,) = index.parts.listed(position, position + 1)
         if index.fill_of(part, view.measurement) != Fill.NONE:

@@ -21,7 +21,7 @@ class FileBatch(NamedTuple):
 
     @classmethod
     def of(cls, first: int, last: int, files: Iterable[DataFile]) -> "FileBatch":
-        """A batch with distinct files in any order."""
+        """Create a batch from distinct files in any order."""
         return cls(first, last, sorted(files, key=OLDEST_FIRST))
 
     def narrowed(self, first: int, last: int) -> "FileBatch":
@@ -29,7 +29,7 @@ class FileBatch(NamedTuple):
 
 
 class Timeline:
-    """The files of one view by time. It reads no index of a data file.
+    """Selects a database's files by time range, and divides them into batches. It reads no index of a data file.
 
     Batches end at the borders of partitions, where they divide few parts. Any other border would be right, too.
     """
@@ -37,7 +37,7 @@ class Timeline:
     def __init__(
         self, database: str, files: FileSet, summaries: SummaryDirectory | None, devices: Sequence[str] | None = None
     ) -> None:
-        """Batches leave out the files whose range has none of the sorted `devices`."""
+        """Set up the timeline. With the sorted `devices`, batches leave out the files whose range has none of them."""
         self.files = files
         self._devices = devices
         self._measurements: Sequence[str] | None = None
@@ -45,7 +45,10 @@ class Timeline:
         self._summaries = summaries
 
     def choose_measurements(self, measurements: Iterable[str]) -> None:
-        """Also leave out the files whose range has none of these. The devices then lack the rows of those files."""
+        """Leave out the files whose range of measurements has none of these, too.
+
+        The devices then lack the rows of those files.
+        """
         self._measurements = sorted(measurements)
 
     def _chosen(self, files: list[DataFile]) -> list[DataFile]:
@@ -54,7 +57,7 @@ class Timeline:
         return [file for file in files if file.series is None or file.series.meets(self._devices, self._measurements)]
 
     def coverage(self) -> Coverage:
-        """Ask again after `SummaryUnusable`."""
+        """Return where the database's summaries describe these files. Call it again after `SummaryUnusable`."""
         return NO_COVERAGE if self._summaries is None else self._summaries.coverage(self._database, self.files)
 
     def whole(self, first: int, last: int) -> FileBatch:
@@ -62,7 +65,7 @@ class Timeline:
         return FileBatch(first, last, self._chosen(self.files.between(first, last)) if first <= last else ())
 
     def at_times(self, times: Sequence[int]) -> FileBatch:
-        """A batch over some ascending times. Its files are only those that reach one of these."""
+        """Return a batch with only the files that cover at least one of these ascending timestamps."""
         if not times:
             return FileBatch(GREATEST_TIME, LEAST_TIME, ())
         near = self.files.pages_between(times[0], times[-1])
@@ -76,19 +79,25 @@ class Timeline:
         return FileBatch.of(times[0], GREATEST_TIME, self._chosen(files))
 
     def first_files(self, first: int, last: int) -> list[DataFile]:
-        """The files of the first partition that has some with times in a range. All others begin later."""
+        """Return the files that overlap a time range in the first partition that has any.
+
+        All other files begin later.
+        """
         for partition in self.files.partitions_between(first, last):
             if files := [file for file in partition.files if file.min_time <= last and first <= file.max_time]:
                 return files
         return []
 
     def is_long(self, first: int, last: int, most_files: int | None = None) -> bool:
-        """True if a range is more than one batch."""
+        """Return True if a time range has too many files for one batch."""
         count = most_files or self.files.settings.batch_files
         return self._border(first, last, count, newest_first=False) is not None
 
     def gains_from_summaries(self, first: int, last: int) -> bool:
-        """True if a range has many files. Among tiles, even an hour has all files of its partition."""
+        """Return True if summaries are worth using for a time range, because it has many files or a tile.
+
+        Among tiles, even an hour has all files of its partition.
+        """
         return self.is_long(first, last) or any(file.is_tile for file in self.files.between(first, last))
 
     def walk(
@@ -101,10 +110,11 @@ class Timeline:
         first_files: int | None = None,
         most_files: int | None = None,
     ) -> Iterator[FileBatch]:
-        """Batches that have each time of a range once. Where summaries rule out the wanted points, one has no files.
+        """Divide a time range into batches of files, which cover each timestamp exactly once.
 
-        A batch ends with the partition in which it reaches `most_files`. For a reader that may stop early, the first
-        one has only `first_files`, and each further one twice as many.
+        Where summaries rule out the wanted points, a batch has no files. A batch ends with the partition in which it
+        reaches `most_files`. For a reader that may stop early, the first batch has only `first_files`, and each further
+        one twice as many.
         """
         most_files = most_files or self.files.settings.batch_files
         count = first_files or most_files
@@ -133,7 +143,10 @@ class Timeline:
             may_skip = True
 
     def _border(self, first: int, last: int, count: int, *, newest_first: bool) -> int | None:
-        """The first time after the border that has so many files on its near side. None if no more files follow."""
+        """Return the partition boundary at which the next batch of `count` files ends, or None if no more files follow.
+
+        A boundary is given as the first timestamp after it.
+        """
         pages = self.files.pages
         if len(pages) == 1 and len(pages[0].files) <= self.files.settings.batch_files:
             return None  # All files of a young database are one batch.
@@ -148,7 +161,10 @@ class Timeline:
         return None
 
     def _silent(self, wanted: WantedPoints, first: int, last: int, *, newest_first: bool) -> FileBatch:
-        """The times at one end of a range in which no file has a wanted point. They may be none."""
+        """Return a batch without files for the time at one end of a range in which no file has a wanted point.
+
+        Its time range may be empty.
+        """
         if newest_first:
             time = self.coverage().last_possible(wanted, first, last)
             partition = self.files.partition_at(time) if time >= first else None

@@ -1,4 +1,6 @@
-"""Keeps the bands that a condition does not test out of its search (docs/internals/reads.md, "Bands").
+"""Keeps the column groups (bands) that a condition does not test out of its search for passing rows.
+
+See docs/internals/reads.md, "Bands".
 
 Otherwise all rows of a device would be merged from all its bands, although only a few may pass.
 """
@@ -38,13 +40,13 @@ class UntestedBands:
             self._overlapping_keys = part_keys(self.tested[overlaps.all_parts()])
 
     def must_be_merged(self, parts: Positions) -> Mask:
-        """True for the tested parts whose own cells do not decide which of their rows pass."""
+        """Return a mask of the tested parts whose rows can only be tested after a merge with other parts."""
         if self._overlapping_keys is None:
             return self._reader.may_share_rows(parts)
         return np.isin(part_keys(parts), self._overlapping_keys) | self._reader.is_covered(parts)
 
     def parts_beside(self, runs: Positions, check: Callable[[], None]) -> Positions:
-        """The rows of the other bands that have the device and the time of a row in some tested runs."""
+        """Return the parts of the untested bands, narrowed to the devices and timestamps of the rows in `runs`."""
         if not len(self._untested) or not len(runs):
             return NO_PARTS
         reader = self._reader
@@ -73,7 +75,7 @@ class UntestedBands:
 
 
 def _rows_at(chunk: Chunk, wanted: dict[int, Times]) -> Positions:
-    """The ascending rows of a chunk's parts that have one of the ascending times of their device."""
+    """Return the ascending rows of a chunk's parts whose timestamp is among those `wanted` for their device."""
     times = chunk.source.times(chunk.number)
     rows = []
     for device, begin, end in chunk.parts[:, (DEVICE, BEGIN, END)].tolist():

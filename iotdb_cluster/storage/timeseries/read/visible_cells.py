@@ -14,17 +14,19 @@ from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 
 @dataclass(frozen=True, slots=True)
 class RowRule:
-    """A row exists if one of these columns has a value."""
+    """The rule that says which rows exist for a scan: those with a value in one of the columns `keys`."""
 
     keys: Sequence[ColumnKey]
     are_all: bool
-    """True if the devices have no other series. Each stored row has a value, so then no column needs to be read."""
+    """True if `keys` are all series of the devices. Each stored row has a value, so no column then needs to be read."""
 
 
 def visible_columns(
     reader: DatabaseReader, chunk: Chunk, keys: Sequence[ColumnKey], *, keep: bool = True
 ) -> list[Column | None]:
-    """All rows of some columns of a chunk. None for a column that the source does not have.
+    """Return some columns of a chunk, with deleted and replaced values marked as missing.
+
+    A column that the source does not have is None.
 
     With `keep`, decoded columns stay in the cache.
     """
@@ -37,7 +39,10 @@ def visible_columns(
 
 
 def existing_rows(reader: DatabaseReader, chunk: Chunk, rule: RowRule) -> Mask | None:
-    """True for the rows of a chunk that exist; None if all do. A replaced row may count here or in the newer source."""
+    """Return a mask of the rows of a chunk that exist, or None if all do.
+
+    A replaced row may count here or in the newer source.
+    """
     if rule.are_all and not reader.may_have_empty_rows(chunk):
         (hidden,) = reader.hidden(chunk, [ROW])
         return None if hidden is None else ~hidden

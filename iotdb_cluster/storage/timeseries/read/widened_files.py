@@ -59,7 +59,10 @@ class WideningReader(FileReader):
 
 
 def _converted(runs: RunStatistics, data_type: DataType) -> RunStatistics:
-    """A widening keeps the order of values, and a sum is a DOUBLE for each type. So statistics stay valid."""
+    """Convert the statistics of a column to a wider data type.
+
+    They stay valid, because a widening keeps the order of values, and a sum is a DOUBLE for each type.
+    """
     partials = {name: own if name == "sum" else native(own, data_type) for name, own in runs.partials.items()}
     return runs._replace(partials=partials)
 
@@ -83,7 +86,7 @@ class _DevicesOfFile(FileSource):
         return own
 
     def key_of(self, chunk: int) -> Hashable:
-        """Results that were cached before the widening must not be found."""
+        """Return a cache key that includes the conversions, so that results from before the widening are not found."""
         return super().key_of(chunk), self._keys, self._devices if self._is_doubled else None
 
 
@@ -111,7 +114,10 @@ def file_sources(view: DatabaseView, files: Iterable[DataFile], access: FileAcce
 def _sources_by_device(
     view: DatabaseView, access: FileAccess, file: DataFile, index: FileIndex
 ) -> Iterator[FileSource]:
-    """In a file with doubled columns, it depends on the device which of them must be converted."""
+    """Yield one source per device for a file that has a measurement in two types.
+
+    In such a file, it depends on the device which column must be converted.
+    """
     for device in sorted(set(view.devices).intersection(index.devices)):
         own = index.for_device(device)
         stored = {(name, data_type) for name, (_, data_type) in own.columns.items()}
@@ -120,7 +126,7 @@ def _sources_by_device(
 
 
 def _classes_of(view: DatabaseView, index: FileIndex) -> dict[WideKeys, frozenset[str]]:
-    """All devices of a view by the conversions that they need. Empty if none needs any."""
+    """Group the devices of a view by the type conversions that they need. The result is empty if none needs any."""
     wanted = frozenset(view.devices)
     of_store = view.widened.classes_in(index.keys)
     classes = {keys: devices for keys, devices in of_store.items() if not devices.isdisjoint(wanted)}

@@ -17,7 +17,10 @@ class SimilarLeaves:
 
     @cached_property
     def were_created_in_turn(self) -> bool:
-        """True if whole devices were created one after the other, in the order of the template, and nothing between."""
+        """True if the devices were created whole, one after the other, with their series in the template's order.
+
+        No other series may have been created in between.
+        """
         width, first = len(self.created[0]), self.created[0][0]
         starts = range(first, first + width * len(self.created), width)
         return all(own == range(start, start + width) for own, start in zip(self.created, starts, strict=True))
@@ -30,29 +33,38 @@ class Branch:
 
     def __init__(self) -> None:
         self.children: dict[str, int] = {}
-        """The paths of the devices and branches directly below. No series in one was created before its number."""
+        """The paths of the devices and branches directly below, each with a creation number.
+
+        No series at or below a child was created before that number.
+        """
         self.devices = self.series = 0
-        """The devices on all levels below, and their series."""
+        """The number of devices on all levels below, and the number of their series."""
         self.size_bytes = 0
         """The memory of this branch and of all below it. A shared template counts where it was used first."""
         self._oldest_first: list[str] | None = []
         self._kept_leaves: dict[int, SimilarLeaves] = {}
-        """What listings have found from some positions of `oldest_first` on. A new child leaves these valid."""
+        """Cached runs of similar devices that listings have found, by their first position in `oldest_first`.
+
+        A new child leaves them valid.
+        """
         self._kept_until = 0
-        """No child with a greater number is among the kept leaves."""
+        """The greatest creation number of any child among the cached leaves."""
 
     def oldest_first(self) -> Sequence[str]:
-        """The children, sorted by their numbers. The result may grow while it is read."""
+        """Return the paths of the children, sorted by their creation numbers. The list may grow while it is read."""
         if self._oldest_first is None:
             self._oldest_first = sorted(self.children, key=self.children.__getitem__)
         return self._oldest_first
 
     def kept_leaves(self, children: Sequence[str], begin: int) -> SimilarLeaves | None:
-        """What `keep_leaves` has got for these children, unless one of them has changed since."""
+        """Return the cached similar devices from position `begin` of `children`, or None if none are valid."""
         return self._kept_leaves.get(begin) if children is self._oldest_first else None
 
     def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:
-        """Note that the children from `begin` on are these leaves. Any thread may call this under the store's lock."""
+        """Cache that the children from position `begin` on are these similar devices.
+
+        Any thread may call this method under the store's lock.
+        """
         if children is self._oldest_first:
             last = children[begin + len(leaves.created) - 1]
             self._kept_leaves[begin] = leaves
@@ -63,7 +75,7 @@ class Branch:
         self._kept_until = 0
 
     def add(self, child: str, created: int) -> None:
-        """A series was created at or below a child."""
+        """Record that a series with the creation number `created` was created at or below a child."""
         known, order = self.children.get(child), self._oldest_first
         if known is None and order is not None and (not order or self.children[order[-1]] < created):
             self.children[child] = created

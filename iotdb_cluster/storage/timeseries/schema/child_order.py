@@ -8,13 +8,13 @@ from iotdb_cluster.types.hash_order import bucket_of_hash, in_hash_order, table_
 
 _MANY_NAMES = 32
 _LONGEST_NAME = 256
-"""All names are padded to the longest one, so a very long one would waste memory."""
+"""The longest name that is hashed with arrays. All names are padded to the longest one, which costs memory."""
 _WEIGHTS = np.array([pow(31, exponent, 1 << 32) for exponent in reversed(range(_LONGEST_NAME))], np.uint32)
-"""Java's hash of a string is the sum of its characters, each times a power of 31. The last one has the weight 1."""
+"""The weight of each character in Java's string hash: a power of 31, and 1 for the last character."""
 
 
 def children_in_hash_order(parent: str, children: Iterable[str]) -> list[str]:
-    """The paths of all children of a node, as `in_hash_order` lists their names."""
+    """Return the paths of a node's children in the order of a Java hash map of their names (`in_hash_order`)."""
     begin, paths = len(parent) + 1, sorted(children)
     width = max(map(len, paths), default=begin) - begin
     if len(paths) < _MANY_NAMES or width > _LONGEST_NAME:

@@ -13,32 +13,38 @@ from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import ROOT, nodes_of
 
 _LEAST_SHARE = 10
-"""A path is named if it has one part in so many of the memory."""
+"""A path is reported if its series take more than the total memory divided by this number."""
 
 _MOST_CHILDREN = 100
-"""The search ends at a path with more children."""
+"""The search does not descend into a path with more children than this."""
 
 
 class Crowd(NamedTuple):
-    """The series below a path."""
+    """A path whose series take much of the schema's memory, with their number and size."""
 
     path: str
     series: int
     size_bytes: int
     example: str
-    """One of the devices."""
+    """The path of one of the devices below `path`."""
     level: int
-    """The level with most different names on the way to `example`. It may be that of its measurements. Root has 0."""
+    """The level of the path with the most different names on the way to `example`, where root is 0.
+
+    It may be the level of the measurements.
+    """
 
 
 def crowds(tree: SchemaTree) -> list[Crowd]:
-    """The caller holds the store's lock."""
+    """Return the paths whose series take most of the schema's memory. The caller must hold the store's lock."""
     paths = _largest(tree, ROOT, tree.size_bytes // _LEAST_SHARE) if tree.devices else ()
     return [_crowd_at(tree, path) for path in paths]
 
 
 def _largest(tree: SchemaTree, path: str, least_bytes: int) -> Iterator[str]:
-    """The deepest paths that have `least_bytes`. A device has no size of its own, so its parent stands for it."""
+    """Yield the deepest paths whose series take more than `least_bytes`.
+
+    A device has no size of its own, so its parent stands for it.
+    """
     children = tree.branches[path].children
     large = []
     if len(children) <= _MOST_CHILDREN:

@@ -37,13 +37,13 @@ _REWRITE_BYTES = 4 * 1024 * 1024
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 _SERIES_OF = attrgetter("path", "created", "template")
-"""The series of a device, as values that never change."""
+"""Returns the fields that describe a device's series, as values that never change."""
 
 _CreatedSeries = tuple[int, str, Collection[Measurement]]
 """Series of a device that were created one after the other, from this position on."""
 
 Change = Sequence[Any]
-"""A line of the file."""
+"""One change of the schema, which is one line of the schema file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class SchemaMark:
         return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
 
     def after(self, data: bytes) -> "SchemaMark":
-        """The mark of the file with more lines."""
+        """Return the mark of the file after `data` is appended to it."""
         return SchemaMark(self.name, self.size + len(data), zlib.crc32(data, self.crc32), self.compact_bytes)
 
 
@@ -68,14 +68,14 @@ class SchemaMark:
 
 
 class SchemaJournal:
-    """The changes since the last flush."""
+    """Collects the changes of the schema since the last flush."""
 
     def __init__(self) -> None:
         self._changes: list[Change] = []
         self._open: tuple[str, tuple[Measurement, ...], int, list[str]] | None = None
-        """Database, measurements, next number and devices of the last change, if it may get more devices."""
+        """The database, measurements, next creation number and devices of the last change, while it can still grow."""
         self.size_bytes = 0
-        """What the changes will add to the file."""
+        """The number of bytes that the changes will add to the schema file."""
 
     def database_created(self, path: str) -> None:
         self._add(("group", path))
@@ -93,7 +93,7 @@ class SchemaJournal:
         self._add(("replace", device, _measurement_json(series)))
 
     def series_added(self, database: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
-        """A device got measurements. The first series has the number `created`."""
+        """Record that a device got new measurements. The first new series has the creation number `created`."""
         if self._open is not None:
             last_database, last_measurements, next_created, devices = self._open
             if (last_database, next_created) == (database, created) and last_measurements == measurements:
@@ -113,7 +113,7 @@ class SchemaJournal:
         return self._changes
 
     def put_back(self, earlier: "SchemaJournal") -> None:
-        """Take back the changes of a flush that has failed."""
+        """Put the changes of a failed flush back in front of the newer ones."""
         self._changes = [*earlier.changes, *self._changes]
         self.size_bytes += earlier.size_bytes
 
@@ -128,7 +128,10 @@ def series_change(database: str, created: int, measurements: Iterable[Measuremen
 
 
 def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
-    """Join series, each with its position in the order of creation and its device. The runs are in that order."""
+    """Group series into runs of devices with the same measurements, in the order of creation.
+
+    Each series is given as its creation number, its device and its measurement.
+    """
     return _runs_of_pieces((created, device, (measurement,)) for created, device, measurement in series)
 
 
@@ -142,7 +145,7 @@ def _runs_of_pieces(pieces: Iterable[_CreatedSeries]) -> tuple[SeriesRun, ...]:
 
 
 def _joined_by_device(pieces: Iterable[_CreatedSeries]) -> Iterator[tuple[int, str, tuple[Measurement, ...]]]:
-    """Join the sorted pieces of one device that no other series lies between."""
+    """Merge consecutive pieces of the same device if no other series was created between them."""
     first, device = 0, ""
     joined: list[Measurement] = []
     for created, path, measurements in pieces:
@@ -248,7 +251,7 @@ def load_schema(disk: Disk, directory: str, mark: SchemaMark | None) -> SchemaTr
 
 
 def read_schema_file(disk: Disk, directory: str, mark: SchemaMark, *, uncached: bool = False) -> bytes:
-    """The valid part of the file. Raise `Corruption` if it differs from its mark."""
+    """Read the valid part of the schema file. Raises `Corruption` if it does not match `mark`."""
     path = f"{directory}/{mark.name}"
     data = read_stored(disk, path, 0, mark.size, uncached=uncached)
     if (len(data), zlib.crc32(data)) != (mark.size, mark.crc32):
@@ -301,13 +304,19 @@ def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
 
 
 def runs_in(tree: SchemaTree, database: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
-    """The series of a database, or of some buckets. Another thread may change the other ones meanwhile."""
+    """Return the series of a database, or of some of its buckets, as runs in the order of creation.
+
+    Another thread may change the other series meanwhile.
+    """
     devices = list(tree.databases.get(database, {}).values())
     return _runs_of_devices(_SERIES_OF(device) for device in devices if is_in(device.path, buckets))
 
 
 def frozen_schema(tree: SchemaTree) -> Iterator[Change]:
-    """The changes that create a tree as it is now. The call is quick, and any thread may read the result later."""
+    """Return the changes that would create the tree as it is now.
+
+    The call is quick, and any thread may read the result later.
+    """
     devices = {path: list(map(_SERIES_OF, own.values())) for path, own in tree.databases.items()}
 
     def changes() -> Iterator[Change]:
@@ -321,7 +330,10 @@ def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> 
 
 
 def _pieces_of(path: str, positions: Sequence[int], template: Template) -> Iterator[_CreatedSeries]:
-    """Most devices need only one piece. One for each series would take more memory than the whole schema."""
+    """Yield a device's series in pieces that were created consecutively.
+
+    Most devices need only one piece. One for each series would take more memory than the whole schema.
+    """
     if type(positions) is range and len(positions) == len(template.measurements):
         yield positions[0], path, template.measurements.values()
         return

@@ -1,4 +1,7 @@
-"""Lists and counts the matches of a pattern in a database. Only what is taken from a list is looked at."""
+"""Lists and counts the series, devices or nodes of a database that match a pattern.
+
+The lists are lazy: only the rows that the caller takes are computed.
+"""
 
 import itertools
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -22,13 +25,16 @@ from iotdb_cluster.types.patterns import Pattern, Places
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
 
 HASH_ORDER_MAX = 1_000
-"""A node with more children lists them in the order of creation, so that the first ones are found without a sort."""
+"""The most children that a node lists in hash order.
+
+A node with more lists them in the order of creation, so that the first ones are found without a sort.
+"""
 
 _CACHED_RUNS = 1_024
 _CACHED_TEMPLATES = 4_096
 _CHILDREN_AT_ONCE = 1_024
 _JOINED_SERIES = 4_096
-"""A row of several devices has at most so many series, so that readers can keep their batches small."""
+"""The most series in a row that stands for several devices, so that readers can keep their batches small."""
 
 
 class Kind(IntEnum):
@@ -42,28 +48,33 @@ class Kind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """Asks for the matching series or devices, or with INTERNAL for all matching nodes."""
+    """A request to list the series or devices that match a pattern, or with INTERNAL all matching nodes."""
 
     pattern: str
     matches_below: bool
     kind: Kind
     in_creation_order: bool = True
-    """Otherwise in a walk through the tree, with the children of a node in hash order."""
+    """If True, rows come in the order of creation. Otherwise they follow the tree, with children in hash order."""
     summed_level: int | None = None
-    """From this level down, one row may stand for many matches at and below its path."""
+    """The level of the tree from which one row may stand for many matches at and below its path."""
     limit: int | None = None
-    """No more rows will be taken."""
+    """The maximum number of rows that the caller will take."""
     by_path: bool = False
-    """Instead of both orders: by the nodes of the device, then by creation. Such lists of groups can be merged."""
+    """If True, rows are sorted by the nodes of the device's path, then by creation, in place of the other orders.
+
+    Such lists from several groups can be merged.
+    """
     in_runs: bool = False
-    """One row stands for consecutive series of one device, so that the work depends on devices and not on series."""
+    """If True, one row stands for consecutive series of one device, so the work depends only on the devices."""
     joins_devices: bool = False
-    """With `in_runs`, one row may stand for consecutive devices with the same run. Other nodes are never asked for
-    this, and it has no effect with `by_path`."""
+    """If True, and with `in_runs`, one row may stand for consecutive devices with the same run of series.
+
+    This is never requested from other cluster nodes, and it has no effect with `by_path`.
+    """
 
 
 class Listed(NamedTuple):
-    """A match, or some. Rows compare in the order of creation."""
+    """One row of a listing, which stands for one or more matches. Rows compare in the order of creation."""
 
     created: int
     path: str
@@ -71,7 +82,7 @@ class Listed(NamedTuple):
     matches: int = 1
     schema: TimeseriesSchema | None = None
     run: tuple[Measurement, ...] = ()
-    """For `in_runs`: these series of the device at `path`. Similar devices mostly share this object."""
+    """With `in_runs`, the matching series of the device at `path`. Similar devices mostly share this object."""
     more_devices: Sequence[str] = ()
     """For `joins_devices`: the devices that follow with the same run."""
 
@@ -82,17 +93,20 @@ class Listed(NamedTuple):
             yield Listed(self.created, schema.path, Kind.SERIES, 1, schema)
 
     def as_run(self) -> "Listed":
-        """The row of one series as a run."""
+        """Convert the row of one series into the row of a run with only that series."""
         assert self.schema is not None, "only series form runs"
         return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))
 
 
 _Source = tuple[int, Iterator[Listed]]
-"""Sorted rows, after a lower bound for their creation."""
+"""A lower bound for the creation numbers of some rows, and these rows in sorted order."""
 
 
 def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str, listing: Listing) -> Iterator[Listed]:
-    """The rows of one database. For any thread. A change of the schema meanwhile may or may not be seen."""
+    """Yield the rows of a listing for one database.
+
+    Any thread may call this function. A concurrent change of the schema may or may not be seen.
+    """
     nodes = nodes_of(database)
     start = Pattern.of_statement(listing.pattern, matches_below=listing.matches_below).start()
     return _Walk(tree, lock, listing).at(database, len(nodes) - 1, reduce(Places.after, nodes, start), 0)
@@ -109,7 +123,7 @@ class _Matches:
         self._template = template
         self._runs: BoundedCache[tuple[str, ...], tuple[Measurement, ...]] = BoundedCache(_CACHED_RUNS)
         self.names: Collection[str] = template.measurements
-        """In the order of the template."""
+        """The names of the matching measurements, in the order of the template."""
         if not places.matches_all_below:
             last = places.last_name
             aliased = None if last in template.measurements else template.aliases.get(last)
@@ -123,14 +137,17 @@ class _Matches:
 
     @cached_property
     def in_hash_order(self) -> tuple[Measurement, ...]:
-        """For a device without children. The order depends on the number of all names, not only of those that match."""
+        """The matching measurements in hash order, for a device without children.
+
+        The order depends on the number of all names, not only of those that match.
+        """
         every = self._template.measurements
         return tuple([every[name] for name in in_hash_order(every) if name in self.names])
 
     def runs(self, created: Sequence[int]) -> Iterator[tuple[int, tuple[Measurement, ...]]]:
-        """The matches in the order of creation, divided where other series may have been created in between.
+        """Yield the matches in the order of creation, in runs that no other series may have interrupted.
 
-        `created` has the positions of all series of a device. Each run comes with that of its first series.
+        `created` has the creation numbers of all series of a device. Each run comes with that of its first series.
         """
         if not self.names:
             return
@@ -147,14 +164,14 @@ class _Matches:
             yield own[low], self._run_of(names[low:high])
 
     def in_creation_order(self, created: Sequence[int]) -> tuple[str, ...]:
-        """The names, for a device whose series have these positions."""
+        """Return the matching names in the order of creation, for a device whose series have these creation numbers."""
         if isinstance(created, range):
             return tuple(self.names)
         positions = self._template.positions
         return tuple(sorted(self.names, key=lambda name: created[positions[name]]))
 
     def _run_of(self, names: tuple[str, ...]) -> tuple[Measurement, ...]:
-        """Devices with the same order share the result."""
+        """Return the measurements with these names, as a tuple that devices with the same order share."""
         return self._runs.get(names) or self._runs.put(
             names, tuple(map(self._template.measurements.__getitem__, names))
         )
@@ -190,7 +207,7 @@ class _Walk:
         self._matches = lru_cache(_CACHED_TEMPLATES)(_Matches)
 
     def at(self, path: str, level: int, places: Places, first: int) -> Iterator[Listed]:
-        """The rows at and below a node. Nothing there was created before `first`."""
+        """Yield the rows at and below a node of the tree. Nothing there has a creation number below `first`."""
         if not places.counts:
             return
         with self._lock:
@@ -229,7 +246,9 @@ class _Walk:
         return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
 
     def _sources(self, node: _Node, children: Sequence[str], *, are_merged: bool) -> Iterator[_Source]:
-        """The rows of some children, in their order. `are_merged`: the caller sorts them by creation.
+        """Yield the sources of rows for some children, in the children's order.
+
+        `are_merged` says that the caller sorts the rows by creation.
 
         Most children are devices without children of their own. If each needs only a run or a sum, then consecutive
         ones with the same template share a source. That saves nearly all the work of the walk.
@@ -253,7 +272,7 @@ class _Walk:
                 yield first, iter(sorted(rows) if are_merged else rows)
 
     def _similar(self, node: _Node, children: Sequence[str]) -> Iterator[tuple[Sequence[str], _Leaves | None]]:
-        """Divide children into consecutive leaves with the same matches, and others, which come with None."""
+        """Split children into runs of childless devices with the same matches, and runs of others, marked by None."""
         for begin in range(0, len(children), _CHILDREN_AT_ONCE):
             some = children[begin : begin + _CHILDREN_AT_ONCE]
             every_places = node.places.after_each(node.path, some)
@@ -278,13 +297,13 @@ class _Walk:
                 yield some[low:high], leaves
 
     def _leaves_among(self, children: Sequence[str]) -> tuple[list[Template | None], list[Sequence[int]]]:
-        """The template of each child, and the positions of its series. A child with children has neither."""
+        """Return each child's template and the creation numbers of its series. A child with children gets neither."""
         devices, branches = self._tree.devices, self._tree.branches
         leaves = [None if child in branches else devices.get(child) for child in children]
         return [leaf.template if leaf else None for leaf in leaves], [leaf.created if leaf else () for leaf in leaves]
 
     def _runs_of(self, paths: Sequence[str], leaves: _Leaves, *, are_merged: bool) -> list[Listed]:
-        """The same series as `at` lists for each of these devices."""
+        """Return the rows for these childless devices, with the same series that `at` would list for each of them."""
         listing = self._listing
         matches = leaves.matches
         created = leaves.devices.created
@@ -320,7 +339,7 @@ class _Walk:
         return [Listed(first, node.path, Kind.SERIES, len(run), None, run) for first, run in matches.runs(node.created)]
 
     def _in_hash_order(self, node: _Node, matches: _Matches, children: Sequence[str]) -> Iterator[Listed]:
-        """The series and the rows of the children of a node, mixed by their names."""
+        """Yield a node's own series and the rows of its children, together in the hash order of their names."""
         if self._listing.in_runs and not node.branch.children:
             if run := matches.in_hash_order:
                 yield Listed(_first_of(node.created), node.path, Kind.SERIES, len(run), None, run)
@@ -340,7 +359,10 @@ class _Walk:
 
 
 def _merged(rows: Iterator[Listed], later: Iterable[_Source]) -> Iterator[Listed]:
-    """Merge sorted rows. The `later` ones come with rising lower bounds, and none is begun before it is needed."""
+    """Merge sorted streams of rows by creation.
+
+    The `later` streams come with rising lower bounds, and none is started before it is needed.
+    """
     waiting: list[tuple[Listed, int, Iterator[Listed]]] = []
     # The sums of a node's own series and of its children may be equal rows, and sources cannot be compared.
     tie_breakers = itertools.count()

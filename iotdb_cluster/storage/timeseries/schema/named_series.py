@@ -20,7 +20,7 @@ _CACHED_TEMPLATES = 256
 
 
 class StoredPatterns(NamedTuple):
-    """What a deletion means in one database."""
+    """The patterns to which a DELETE or DROP of series translates in one database."""
 
     targets: list[tuple[str, Buckets | None]]
     """The patterns for the store, each with the buckets that it is limited to."""
@@ -29,7 +29,7 @@ class StoredPatterns(NamedTuple):
 
 
 class _Match(NamedTuple):
-    """A series, or all series below a path."""
+    """A match of a deletion: either one series, or all series below a path."""
 
     target: str
     series_count: int
@@ -38,7 +38,11 @@ class _Match(NamedTuple):
 
 
 def stored_patterns(tree: SchemaTree, database: str, named: NamedSeries, buckets: Buckets | None) -> StoredPatterns:
-    """The matches are listed only if no single pattern means them, because deleting is the way out of a full memory."""
+    """Translate the series that a deleting statement names into patterns that the store can keep.
+
+    The matches are listed only if no single pattern covers exactly them, because deleting must work when memory is
+    full.
+    """
     pattern = Pattern.of_statement(named.pattern, matches_below=named.matches_below)
     wide = ".".join((database, *nodes_of(pattern.wide)[len(nodes_of(database)) :]))
     exact = [named.pattern]
@@ -66,7 +70,10 @@ def stored_patterns(tree: SchemaTree, database: str, named: NamedSeries, buckets
 def _targets(
     tree: SchemaTree, matches: Iterator[_Match], buckets: Buckets | None
 ) -> Iterator[tuple[str, Buckets | None]]:
-    """In a spread database, a series may have the path of other devices. Only their buckets tell them apart."""
+    """Yield the pattern to store for each match, with the buckets to which it is limited.
+
+    In a sharded database, a series may have the path of other devices. Only their buckets tell them apart.
+    """
     for target, _, is_series, _ in matches:
         device = split_series(target)[0]
         if not (is_series and tree.is_series_and_node(target)):
@@ -111,7 +118,10 @@ class _Walk:
                 yield from self._at(child, at_child)
 
     def _all_below(self, path: str) -> str:
-        """The path itself is faster for later reads, but would also match a series at that path."""
+        """Return a pattern for all series below `path`.
+
+        The path itself is faster for later reads, but cannot be used if it would also match a series at that path.
+        """
         return path if self._tree.find(path) is None else series_path(path, WILDCARD)
 
     def _find_names(self, template: Template, places: Places) -> tuple[list[str], str | None]:

@@ -30,18 +30,18 @@ Refusal = tuple[RequestError, NDArray[np.intp]]
 """An error, and the positions of the rows that it refuses."""
 
 NO_SERIES = 255
-"""Stands for the type of a series that does not exist."""
+"""The type code that stands for a series that does not exist."""
 
 _DEVICE_BYTES = 70
 
 
 class CheckedCells(NamedTuple):
-    """How the values of a sparse block fit the schema."""
+    """The result of checking the values of a sparse block against the schema."""
 
     devices: tuple[str, ...]
-    """As in `CheckedLayout`."""
+    """The paths of the block's devices, as the schema's own string objects if all of them exist."""
     missing: dict[tuple[int, ColumnKey], list[int]]
-    """By the position of a device and a column: the rows with a value that has no such series."""
+    """The rows with a value that has no series of its type, by the device's position and the column."""
 
 
 def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:

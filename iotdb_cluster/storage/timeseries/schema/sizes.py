@@ -1,4 +1,4 @@
-"""Estimates the memory that series take.
+"""Estimates the memory that the schema of series takes.
 
 Devices with the same series share one template, so a series costs between a few bytes and a kilobyte. That is why the
 limit on series counts bytes. The figures were measured with `tracemalloc` on 64-bit CPython.
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from iotdb_cluster.types.schema import Measurement
 
 _DEVICE_BYTES = 500
-"""Two thirds of this are in the schema. The indexes of the data files take the rest."""
+"""The estimated memory of one device. Two thirds are in the schema, and the rest in the indexes of data files."""
 _BRANCH_BYTES = 500
 _TEMPLATE_BYTES = 1_400
 _TEMPLATE_ENTRY_BYTES = 50
@@ -20,7 +20,10 @@ _POSITION_BYTES = 8
 
 
 def device_bytes(path: str, created: Sequence[int]) -> int:
-    """A device without its template. Series that were created together need no number for each."""
+    """Return the estimated memory of a device, without its template.
+
+    Series that were created together need no creation number each, and so cost less.
+    """
     return (
         _DEVICE_BYTES
         + len(path)
@@ -29,7 +32,7 @@ def device_bytes(path: str, created: Sequence[int]) -> int:
 
 
 def added_series_bytes(count: int) -> int:
-    """What a device that exists grows by, without its template."""
+    """Return the memory by which `count` more series enlarge an existing device, not counting its template."""
     return count * (_SERIES_BYTES + _POSITION_BYTES)
 
 
@@ -38,7 +41,7 @@ def branch_bytes(path: str) -> int:
 
 
 def template_bytes(count: int) -> int:
-    """A template of so many measurements, without these."""
+    """Return the estimated memory of a template with `count` measurements, not counting the measurements themselves."""
     return _TEMPLATE_BYTES + count * _TEMPLATE_ENTRY_BYTES
 
 

@@ -16,7 +16,10 @@ from iotdb_cluster.types.widening import WIDENED_FROM
 
 _MAX_SHAPES = 64
 _MOST_PLAIN = 64
-"""Larger templates share no `types`, because a device that grows series by series creates many."""
+"""The most measurements for which a template shares its `types` with other templates.
+
+Larger ones do not, because a device that grows series by series creates many templates.
+"""
 
 Measurements = tuple[str | None, ...]
 
@@ -28,7 +31,10 @@ class Template:
         self, measurements: Mapping[str, Measurement], aliases: Mapping[str, str], key: int, content_bytes: int
     ) -> None:
         self.measurements = measurements
-        """In the order of the first device that had them. It differs between replicas, so no result may follow it."""
+        """The measurements by name, in the order of the first device that had them.
+
+        That order differs between replicas, so no result may depend on it.
+        """
         self.aliases = aliases
         """The names of series by their aliases."""
         self.key = key
@@ -37,7 +43,7 @@ class Template:
         self.size_bytes = template_bytes(len(measurements)) + content_bytes
         self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
         self.types = measurements
-        """For checks of names and types only. Devices that differ in nothing but tags share this object."""
+        """The measurements, for checks of names and types only. Devices that differ only in tags share this object."""
         if len(measurements) <= _MOST_PLAIN and any(each.props for each in measurements.values()):
             self.types = _plain(
                 tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])
@@ -58,7 +64,10 @@ def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, 
 
 
 def _first_type(series: Measurement) -> Properties:
-    """The only property that decides which types a series takes."""
+    """Return the property that records a widened series' original type, or nothing if it has none.
+
+    It is the only property that decides which types a series accepts.
+    """
     return tuple([pair for pair in series.props if pair[0] == WIDENED_FROM]) if series.props else ()
 
 
@@ -70,13 +79,13 @@ NO_MEASUREMENTS = Template({}, {}, key=0, content_bytes=0)
 
 
 class TemplateChange(NamedTuple):
-    """The next template of a device."""
+    """The template that a device gets after a change of its series, and how its series must be reordered."""
 
     template: Template
     order: Sequence[int] | None
-    """For each of its measurements, the position among those that the device keeps, followed by its new ones.
+    """For each measurement of the template, its position among the device's kept series followed by its new ones.
 
-    None if the template has them in just that order.
+    It is None if the template has the measurements in just that order.
     """
 
 
@@ -90,7 +99,10 @@ class Templates:
         """The last call of `with_more` and its result. Similar devices are often created one after the other."""
 
     def with_more(self, template: Template, measurements: tuple[Measurement, ...]) -> TemplateChange:
-        """For a device that also gets these measurements. They replace those of the same names."""
+        """Return the template for a device that has `template` and also gets these measurements.
+
+        They replace measurements of the same names.
+        """
         if self._latest is not None and self._latest[:2] == (template, measurements):
             return self._latest[2]
         replaced = [template.measurements[each.name] for each in measurements if each.name in template.measurements]
@@ -104,7 +116,7 @@ class Templates:
         return self._change_to(left, template, (), [left.pop(name)])
 
     def add_user(self, template: Template) -> int:
-        """Return the bytes that this user adds."""
+        """Count one more device that uses a template. Return the memory that this adds: 0 unless it is the first."""
         if template is NO_MEASUREMENTS:
             return 0
         count = self._user_counts.get(template, 0)
@@ -115,7 +127,7 @@ class Templates:
         return template.size_bytes
 
     def remove_user(self, template: Template) -> int:
-        """Return the bytes that are freed."""
+        """Count one device less that uses a template. Return the memory that this frees: 0 unless it was the last."""
         if template is NO_MEASUREMENTS:
             return 0
         self._user_counts[template] -= 1
@@ -133,7 +145,10 @@ class Templates:
         added: Sequence[Measurement],
         removed: Sequence[Measurement],
     ) -> TemplateChange:
-        """The sums follow from those of `before`, because thousands of series of one device may come one by one."""
+        """Return the change to the template with these measurements, reusing an existing template if there is one.
+
+        Its key and size follow from those of `before`, because thousands of series of one device may come one by one.
+        """
         key = before.key + sum(map(hash, added)) - sum(map(hash, removed))
         known = self._by_key.get(key)
         if known is not None and known.measurements == measurements:

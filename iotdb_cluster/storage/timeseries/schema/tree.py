@@ -35,7 +35,10 @@ from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_w
 
 _LAYOUTS_MAX_BYTES = 16 << 20
 _SAMPLE_NODES = 1_000
-"""Each request with a new device may ask for a sample, so its cost must not grow with the number of devices."""
+"""The most nodes that `kinds_below` samples.
+
+Each request with a new device may ask for a sample, so its cost must not grow with the number of devices.
+"""
 
 _POSITION_TYPE = "q"
 
@@ -54,7 +57,10 @@ class Series:
 
 
 class SeriesRun(NamedTuple):
-    """The same measurements of some devices. They were created device by device, from the position `created` on."""
+    """Series that were created in one run: the same measurements for several devices.
+
+    They were created device by device, from the creation number `created` on.
+    """
 
     created: int
     measurements: tuple[Measurement, ...]
@@ -147,16 +153,16 @@ def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
 
 
 def measurement_of(schema: TimeseriesSchema) -> Measurement:
-    """A series without its device."""
+    """Return the measurement of a series: its name, type and properties without the device's path."""
     name = split_series(schema.path)[1]
     return Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
 
 
 class DeviceKinds(NamedTuple):
-    """The series of some devices, of which thousands often have the same ones."""
+    """The series of some devices, with each distinct set of series stored once. Thousands often share one set."""
 
     kinds: Sequence[Mapping[str, Measurement]]
-    """The different sets of series, by measurement."""
+    """The distinct sets of series, each as a mapping from name to measurement."""
     kind_of: NDArray[np.intp]
     """For each device, the position of its series in `kinds`."""
 
@@ -174,12 +180,15 @@ ColumnKeys = tuple[tuple[str, DataType | None], ...]
 
 
 class CheckedLayout(NamedTuple):
-    """How the devices and columns of a block fit the schema."""
+    """The result of checking the devices and columns of a block against the schema."""
 
     devices: tuple[str, ...]
-    """The schema's own objects for the names. Blocks in memory share them, as they may outweigh the values."""
+    """The paths of the devices, as the schema's own string objects.
+
+    Blocks in memory share them, because they may take more memory than the values.
+    """
     missing: Mapping[int, NDArray[np.bool_]]
-    """By the position of a column: True for each device without such a series. Only for columns with such devices."""
+    """For each column that some devices have no series for, by its position: a mask that is True for these devices."""
 
 
 def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
@@ -208,14 +217,20 @@ class _Removal:
 
 
 def _measurement_wanted(nodes: tuple[str, ...], depth: int) -> str | None:
-    """Like `Pattern.measurement_of`, for a device of `depth` nodes that is known to agree with the pattern."""
+    """Return the measurement, or `WILDCARD`, that a pattern's `nodes` select in a device, or None if there is none.
+
+    The device's path has `depth` nodes, and is known to agree with the pattern. Compare `Pattern.measurement_of`.
+    """
     if len(nodes) > depth + 1:
         return None
     return nodes[depth] if len(nodes) > depth else WILDCARD
 
 
 def _children_wanted(nodes: tuple[str, ...], depth: int, path: str, branch: Branch) -> Iterable[str]:
-    """The children that agree with the nodes of a pattern, of a branch of `depth` nodes that does."""
+    """Return the children of a branch that agree with a pattern's `nodes`.
+
+    The branch's path has `depth` nodes, and is known to agree with the pattern.
+    """
     if len(nodes) <= depth or nodes[depth] == WILDCARD:
         return branch.children
     child = series_path(path, nodes[depth])
@@ -223,14 +238,17 @@ def _children_wanted(nodes: tuple[str, ...], depth: int, path: str, branch: Bran
 
 
 class SchemaTree:
-    """Databases, devices, series. Databases do not nest, and nothing is created below a series."""
+    """The tree of a data group's databases, devices and series.
+
+    Databases do not nest, and nothing is created below a series.
+    """
 
     def __init__(self) -> None:
         self.databases: dict[str, dict[str, Device]] = {}
         self.devices: dict[str, Device] = {}
         self.next_created = 1
         self.version = object()
-        """Another object after each change of a series."""
+        """A token that is replaced by a new object whenever a series changes."""
         self.checked_layouts: BoundedCache[object, CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
         """The results of checks of blocks. Each change of a series replaces the cache.
 
@@ -257,19 +275,22 @@ class SchemaTree:
 
     @property
     def widened(self) -> WidenedSeries:
-        """The caller holds the store's lock, or is the thread that changes the schema."""
+        """The series whose data type was widened, as an object that never changes.
+
+        The caller must hold the store's lock, or be the thread that changes the schema.
+        """
         if self._widened is None:
             self._widened = WidenedSeries(dict(self._wide_keys))
         return self._widened
 
     @property
     def has_widened_series(self) -> bool:
-        """For any thread, without a lock."""
+        """True if the data type of any series was widened. Any thread may read this, without a lock."""
         return bool(self._wide_keys)
 
     @property
     def change_count(self) -> int:
-        """Grows with each series that is created, widened or deleted. It is the same after a restart."""
+        """A count that grows with each series that is created, widened or deleted. It is the same after a restart."""
         created = self.next_created - 1
         deleted = created - self.series_count
         return created + deleted
@@ -284,12 +305,12 @@ class SchemaTree:
         return self._unchanged_since.setdefault(database, self.change_count)
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
-        """The series of some devices. For any thread, without a lock."""
+        """Return the series of these devices, grouped by equal sets. Any thread may call this, without a lock."""
         here = map(self.devices.get, devices)
         return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
 
     def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
-        """The different sets of series of the devices at and below a path. Of very many, a sample is looked at."""
+        """Return the distinct sets of series of the devices at and below a path. Very many devices are only sampled."""
         found: list[str] = []
         unvisited = [path]
         while unvisited and len(found) < _SAMPLE_NODES:
@@ -298,7 +319,10 @@ class SchemaTree:
         return self.kinds_of(tuple(found)).kinds
 
     def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
-        """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
+        """Check which of these devices lack a series for which of these columns.
+
+        Each kind of device is checked only once. Any thread may call this method, without a lock.
+        """
         layouts = self.checked_layouts
         found = layouts.get((devices, keys))
         if found is not None:
@@ -348,7 +372,7 @@ class SchemaTree:
         raise StorageGroupUnknown(f"{path}: no database holds this path")
 
     def check_new_series(self, plan: CreateTimeseriesPlan) -> str:
-        """The database of a new series. Raise an error if the series is not allowed."""
+        """Check that a series may be created, and return its database. Raises an error if it is not allowed."""
         path = plan.path
         check_series(path)
         device, measurement = split_series(path)
@@ -358,7 +382,10 @@ class SchemaTree:
         return database
 
     def _check_place(self, database: str, device: str) -> None:
-        """Raise `PathExists` if a new device would lie below a series. One that another group has created may."""
+        """Raise `PathExists` if a new device would lie below a series.
+
+        An existing device passes, because another group may have created it there.
+        """
         above = device
         while len(above) > len(database) and device not in self.devices:
             above, last = split_series(above)
@@ -460,7 +487,7 @@ class SchemaTree:
         self._end_change()
 
     def replace_series(self, device: str, series: Measurement) -> None:
-        """A series that exists was widened, or its watch has changed."""
+        """Replace the measurement of an existing series, after it was widened or its watch has changed."""
         here = self.devices[device]
         before = here.template.measurements[series.name]
         if before.data_type is not series.data_type:
@@ -480,7 +507,10 @@ class SchemaTree:
             self.branches[above].size_bytes += grown_bytes
 
     def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
-        """Only the changed series are visited, because thousands of one device may be widened one by one."""
+        """Update the records of widened and watched series after a device's measurements `gone` became `new`.
+
+        Only the changed series are visited, because thousands of one device may be widened one by one.
+        """
         before = self._wide_keys.pop(device, frozenset())
         if keys := before - wide_keys(gone) | wide_keys(new):
             self._wide_keys[device] = keys
@@ -494,9 +524,9 @@ class SchemaTree:
             self._note_widening(device.path, [device.template.measurements[name] for name in names])
 
     def remove_series(self, pattern: Pattern, buckets: Buckets | None = None) -> bool:
-        """Remove the matching series, and the devices that lose all of them. False if there were none.
+        """Remove the matching series, and the devices that lose all of them. Return False if none matched.
 
-        The matches are not listed, because deleting is the way out when series have filled the memory.
+        The matches are not listed, because deleting must work when series have filled the memory.
         """
         removal = _Removal(pattern.nodes, buckets)
         self._remove_at(ROOT, 1, removal)
@@ -572,7 +602,10 @@ class SchemaTree:
         return None if here is None else here.template.measurements.get(name)
 
     def is_series_and_node(self, path: str) -> bool:
-        """True for a series with devices at or below its path. Only different parts of a spread database make both."""
+        """Return True if `path` is a series and also has devices at or below it.
+
+        That happens only if different shards of a database have created the two.
+        """
         return self._has_node(path) and self.find(path) is not None
 
     def matching(self, pattern: Pattern) -> Iterator[tuple[Device, list[str]]]:

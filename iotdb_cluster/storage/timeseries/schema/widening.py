@@ -1,4 +1,4 @@
-"""What the entries of a widening, and the inserts between them, do to a series.
+"""Applies the steps that widen a series' data type, and checks the inserts that arrive between them.
 
 No entry may read a file. So the sender checks the stored integers, and a watch covers those that arrive meanwhile
 (docs/internals/storage.md, "Widened series").
@@ -17,7 +17,10 @@ from iotdb_cluster.types.widening import can_widen, may_round, watch_of, widened
 
 
 def after_step(series: Measurement | None, plan: WidenPlan) -> Measurement:
-    """The series after a plan. Raises `ChangeRunning` if the sender must look at the series and its points again."""
+    """Return the series after one step of a widening.
+
+    Raises `ChangeRunning` if the sender must look at the series and its points again.
+    """
     if series is not None and series.sql_type is plan.data_type:
         return series
     if series is None or not can_widen(series.sql_type, plan.data_type):

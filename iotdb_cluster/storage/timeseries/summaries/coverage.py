@@ -13,7 +13,7 @@ from iotdb_cluster.types.spans import Span, spans_without
 
 
 class Coverage:
-    """Some summaries, compared with one set of files. It never changes.
+    """Records where a database's summaries still match its data files. It never changes.
 
     A summary is *outdated* at the times of each file that it names but the set lacks, and of each file that the set has
     in its span but it does not name. At all other times of its span, it describes exactly the points of the files.
@@ -21,12 +21,12 @@ class Coverage:
 
     def __init__(self, summaries: Sequence[Summary], outdated: Mapping[Summary, Sequence[Span]]) -> None:
         self.summaries = summaries
-        """They ascend, and share no time."""
+        """The summaries in ascending order of time. They do not overlap."""
         self.outdated = outdated
-        """Only summaries with outdated times are keys."""
+        """The time ranges in which each summary is outdated. Summaries without such ranges are left out."""
 
     def between(self, first: int, last: int) -> Sequence[Summary]:
-        """The summaries whose spans have some of these times."""
+        """Return the summaries that overlap this time range."""
         return _between(self.summaries, first, last)
 
     def first_possible(self, wanted: WantedPoints, first: int, last: int) -> int:
@@ -55,7 +55,10 @@ class Coverage:
         return SilenceSearch(mirrored, is_mirrored=True)
 
     def updated(self, summaries: Sequence[Summary], earlier: FileSet, files: FileSet) -> "Coverage":
-        """The coverage for other summaries and files. Only new summaries and those near changed files are compared."""
+        """Return the coverage for new `summaries` and `files`, given that this one is for the files `earlier`.
+
+        Only new summaries, and those near changed files, are compared again.
+        """
         unknown = set() if summaries is self.summaries else set(summaries).difference(self.summaries)
         for changed in files.changes_since(earlier) if len(unknown) < len(summaries) else ():
             for file in changed:

@@ -19,17 +19,17 @@ from iotdb_cluster.types.spans import overlaps
 log = structlog.get_logger()
 
 SUMMARIES_DIRECTORY = "summaries"
-"""No database has this name."""
+"""The subdirectory of a store that holds its summaries. No database can have this name."""
 
 
 @dataclass(slots=True)
 class _DatabaseSummaries:
     usable: tuple[Summary, ...] = ()
-    """They ascend, and share no time."""
+    """The usable summaries in ascending order of time. They do not overlap."""
     unusable: list[str] = field(default_factory=list)
     """The paths of damaged files, until they are removed."""
     compared: tuple[FileSet, Coverage] | None = None
-    """The last result of `coverage`, from which the next one follows."""
+    """The files and the result of the last call of `coverage`, from which the next result is derived."""
 
 
 class SummaryDirectory:
@@ -47,10 +47,10 @@ class SummaryDirectory:
         self._lock = RLock()
         self._databases: dict[str, _DatabaseSummaries] = {}
         self._disk_lock = Lock()
-        """Held while a file is written or removed. Readers never wait for it."""
+        """The lock that is held while a file is written or removed. Readers never wait for it."""
         self.is_closed = False
         self.refused_bytes = 0
-        """The size of the last summary if it did not fit on the disk. No other is computed until there is that room."""
+        """The size of the last summary if it did not fit on the disk. No other is computed until that space is free."""
 
     def close(self) -> None:
         """Change no file from now on, because the directory of the store will be removed."""
@@ -58,7 +58,10 @@ class SummaryDirectory:
             self.is_closed = True
 
     def coverage(self, database: str, files: FileSet) -> Coverage:
-        """The first call for a database reads the index of each of its summaries."""
+        """Return where the summaries of a database describe these files.
+
+        The first call for a database reads the index of each of its summaries.
+        """
         with self._lock:
             own = self._loaded(database)
             earlier, coverage = own.compared or (files, NO_COVERAGE)
@@ -68,7 +71,7 @@ class SummaryDirectory:
             return coverage
 
     def add(self, database: str, data: bytes) -> None:
-        """Write a summary, in place of those that share a time with it."""
+        """Write a summary, and remove the summaries whose time ranges it overlaps."""
         path = f"{self._directory}/{database}/{digest_of(data).hex()}"
         self.remove_unusable(database)
         with self._disk_lock:

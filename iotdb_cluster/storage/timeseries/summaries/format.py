@@ -27,26 +27,38 @@ from iotdb_cluster.storage.timeseries.summaries.stored_series import StoredSerie
 SUMMARY_FORMAT = b"iotdb-cluster summary 1\n"
 
 BLOCK_RUNS = 2_048
-"""A block has about so many runs. To unpack them takes as long as the fixed cost of a block."""
+"""The approximate number of runs of statistics in a block. Unpacking them takes as long as a block's fixed cost."""
 RUNS_MAX = 1 << 26
 HOURS_MAX = 1 << 20
-"""No writer makes a summary with more runs or hours. This limits the memory for a file that lies."""
+"""The maximum number of hours in a summary. `RUNS_MAX` is the same for runs.
+
+No writer exceeds these limits. They bound the memory that a file with false counts can claim.
+"""
 
 _HEAD = struct.Struct(f"<{len(SUMMARY_FORMAT)}sII")
-"""The format, then the size and the CRC-32 of the index."""
+"""The layout of a summary's head: the format string, then the size and the CRC-32 of the index."""
 HEAD_BYTES = _HEAD.size
 _FACTS = struct.Struct("<qqq?I16sIII")
-"""The index begins with these: the first and last time, the length of an hour, whether the rows are counted, the number
-and the digest of the series, and the numbers of the data files, of the blocks of totals, and of those of hours."""
+"""The layout of the fields at the beginning of a summary's index.
+
+They are the first and last timestamp, the length of an hour, whether the rows are counted, the number and the digest of
+the series, and the numbers of data files, of blocks of totals, and of blocks of hours.
+"""
 _SOURCE = struct.Struct("<16sqq")
 _NUMBER = np.dtype("<i8")
 _BLOCK_FIELDS = 3
 _FIXED_ARRAYS = 4
-"""A block has the series, the count, the first time and the duration of each run, then the partial aggregates."""
+"""The number of arrays in a block before the partial aggregates.
+
+They hold the series, the count, the first timestamp and the duration of each run.
+"""
 
 
 class SourceFile(NamedTuple):
-    """What identifies a data file in a summary. Names do not, because a copy from another node gets a new one."""
+    """Identifies a data file in a summary by its digest and time range.
+
+    Its name would not do, because a copy from another node gets a new one.
+    """
 
     digest: bytes
     min_time: int
@@ -59,7 +71,7 @@ class SourceFile(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SummaryContent:
-    """The points from `first` to `last` of all data files that have such times, with no deletion applied.
+    """The content of a summary: statistics of all points in data files from `first` to `last`, ignoring deletions.
 
     In `totals` and `hours`, `runs` has the number of a series, and the order is by series and time. The partial
     aggregates are 64-bit integers: the bits of a double for a sum or a decimal, and otherwise the value.
@@ -73,7 +85,10 @@ class SummaryContent:
     hour_length: int
     hours: RunStatistics | None
     counts_rows: bool
-    """False if the cells of a row may lie in several files. The counts of `ROW` are then too high."""
+    """True if the summary's counts of rows are exact.
+
+    It is False if the cells of a row may lie in several files. The counts of `ROW` are then too high.
+    """
 
 
 class Blocks(NamedTuple):
@@ -93,7 +108,7 @@ class SummaryIndex:
     last: int
     min_time: int
     max_time: int
-    """All points lie between these two times."""
+    """The latest timestamp that a point may have. All points lie between `min_time` and this."""
     hour_length: int
     counts_rows: bool
     series_count: int
@@ -105,7 +120,9 @@ class SummaryIndex:
 
     @property
     def series_key(self) -> tuple[bytes, int]:
-        """Most summaries of a database have the same series, and share one list of them in memory.
+        """The cache key of this summary's list of series.
+
+        Most summaries of a database have the same series, and share one list of them in memory.
 
         The digest alone does not identify a list, because packed codes do not include their number.
         """
@@ -121,7 +138,7 @@ class SummaryIndex:
 
 
 def as_integers(values: Values) -> Positions:
-    """Values in the form that the runs of a summary have."""
+    """Convert values to the 64-bit integers that a summary stores. Floats keep their bits as doubles."""
     return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
 
 
@@ -179,7 +196,7 @@ def index_bytes_in(head: bytes) -> int:
 
 
 def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryIndex:
-    """Raise `MalformedInput` if the index is damaged, or does not suit the size of its file."""
+    """Decode the index of a summary. Raises `MalformedInput` if it is damaged, or does not match the file's size."""
     if len(index) < _FACTS.size or head != _HEAD.pack(SUMMARY_FORMAT, len(index), crc32(index)):
         raise MalformedInput("the index of a summary has a wrong checksum")
     first, last, hour_length, counts_rows, series_count, digest, *counts = _FACTS.unpack_from(index)
@@ -217,7 +234,9 @@ def read_summary_index(head: bytes, index: bytes, file_bytes: int) -> SummaryInd
 
 
 def read_runs(block: bytes, count: int, is_wanted: Mask, names: Collection[str]) -> RunStatistics:
-    """The runs of some series in a block with so many runs. `is_wanted` has a flag for each series of the summary.
+    """Decode the statistics of the wanted series from a block with `count` runs.
+
+    `is_wanted` has a flag for each series of the summary.
 
     Raise `MalformedInput` if the block is damaged.
     """

@@ -1,4 +1,4 @@
-"""Chooses the span of the next summary (docs/internals/storage.md, "Summaries")."""
+"""Chooses the time range of the next summary (docs/internals/storage.md, "Summaries")."""
 
 from collections.abc import Container, Iterator, Sequence
 from itertools import islice
@@ -15,7 +15,10 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span, spans_without
 
 _LEAST_SHARE = 8
-"""A span is shortened for its hours to one in so many of its files. With fewer, their own hours are nearly as fast."""
+"""The most by which a summary is shortened so that it can have hourly statistics, as a divisor of its files.
+
+With fewer files, their own hourly statistics are nearly as fast.
+"""
 
 _UNSETTLED = (PartitionState.CHANGED, PartitionState.JOINED)
 
@@ -25,7 +28,10 @@ def hour_length(settings: StoreSettings) -> int:
 
 
 def next_span(files: FileSet, coverage: Coverage, damaged: Container[str]) -> Span | None:
-    """The oldest span that needs a summary. Spans that compaction is about to change, or with damaged files, wait."""
+    """Return the oldest time range that needs a summary, or None.
+
+    Ranges that compaction is about to change, or that have damaged files, must wait.
+    """
     current = [summary.index for summary in coverage.summaries if summary not in coverage.outdated]
     for gap in spans_without([(index.first, index.last) for index in current]):
         for span in _divided(files, *gap):
@@ -49,9 +55,10 @@ def unfolded_count(files: FileSet) -> int:
 
 
 def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
-    """Divide a gap into spans of `summary_files`. The newest files of a database wait until they are enough.
+    """Divide a time range without summaries into ranges of about `summary_files` files each.
 
-    The span before another summary may have twice as many, so that a late file leaves no remnant.
+    The newest files of a database wait until they are enough. The range before another summary may have twice as many,
+    so that a late file leaves no remnant.
     """
     count = files.settings.summary_files
     most = count if last == GREATEST_TIME else 2 * count
@@ -69,7 +76,10 @@ def _divided(files: FileSet, first: int, last: int) -> Iterator[Span]:
 
 
 def _ordered_part(files: FileSet, first: int) -> Iterator[Span]:
-    """The whole hours from a time to the end of the last partition with tiles. These wait for no newer files."""
+    """Yield the range of whole hours from `first` to the end of the last partition that is sorted by series.
+
+    Such a range does not wait for newer files.
+    """
     ends = [file.max_time for file in files.between(first) if file.is_tile]
     if ends:
         hour = hour_length(files.settings)
@@ -86,7 +96,9 @@ def _begun_between(files: FileSet, first: int, last: int) -> Iterator[DataFile]:
 
 
 def _end_before(begun: Sequence[DataFile], count: int, files: FileSet) -> int:
-    """The end of a span for the first files. It is the end of an hour, so that no hour lies in two summaries.
+    """Return the end of a summary's time range that covers about the first `count` of these files.
+
+    It is the end of an hour, so that no hour lies in two summaries.
 
     The tiles of a partition all last about as long as it does, so they stay together.
     """
@@ -103,7 +115,10 @@ def _ordered_span_at(files: FileSet, time: int) -> Span | None:
 
 
 def with_hours(files: FileSet, span: Span, series_count: int) -> Span | None:
-    """The beginning of a span whose hours fit into `summary_runs`. None if that would have too few files."""
+    """Return the leading part of `span` whose hourly statistics fit into `summary_runs`.
+
+    The result is None if that part would have too few files.
+    """
     settings = files.settings
     hour = hour_length(settings)
     first, last = span

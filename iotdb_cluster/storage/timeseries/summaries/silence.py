@@ -22,7 +22,7 @@ _BOUNDS = ("least", "greatest")
 
 
 class SummarizedSpan(NamedTuple):
-    """Times at which a summary describes the files."""
+    """A time range in which a summary correctly describes the data files."""
 
     first: int
     last: int
@@ -33,13 +33,18 @@ class WantedPoints(NamedTuple):
     """The points that a reader looks for."""
 
     series: Callable[[], SeriesTable]
-    """Tells which series it still needs. Most readers are done before anybody asks."""
+    """Returns the series that the reader still needs.
+
+    It is a function because most readers finish before it is needed.
+    """
     values: Filter | None = None
-    """For a reader of one series: it needs only the points that may match this checked filter."""
+    """A checked filter, for a reader of one series that needs only the points which may match it."""
 
 
 class SilenceSearch:
-    """Searches ascending spans forward in time. A search backward is the same search on mirrored times, `~time`.
+    """Finds the next time at which some series may have points, by skipping the summaries that lack them.
+
+    It searches ascending spans forward in time. A search backward is the same search on mirrored times, `~time`.
 
     A series that has been silent for years is absent from hundreds of summaries. So the end of such a sequence is
     remembered, and a dashboard that repeats its query pays for it once.
@@ -90,7 +95,7 @@ class SilenceSearch:
         return at if at >= 0 and time <= self._spans[at].last else None
 
     def _last_without(self, series: SeriesTable, begin: int) -> int:
-        """The last of the spans that follow one without a gap, and that have none of some series either."""
+        """Return the position of the last span in the gapless run from `begin` on that has none of these series."""
         key = begin, _digest_of_table(series)
         end = self._ends.get(key)
         if end is not None:
@@ -108,7 +113,11 @@ class SilenceSearch:
 
 
 def _can_test_values(summary: Summary, numbers: Positions, key: ColumnKey) -> bool:
-    """False where files may replace each other's points. A reader may meet old values that the summary lacks."""
+    """Return True if the summary's least and greatest values can be used to test a filter on this column.
+
+    That is not so where files may replace each other's points, because a reader may then meet old values that the
+    summary lacks. Nor is it so for strings, or if the series is stored with another type.
+    """
     stored = summary.series()
     keys = [stored.keys[at] for at in stored.key_positions(numbers).tolist()]
     return summary.index.counts_rows and keys == [key] and key[1] is not DataType.TEXT

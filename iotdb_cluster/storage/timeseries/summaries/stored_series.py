@@ -1,4 +1,4 @@
-"""The series that have points in a summary, and their bytes."""
+"""The list of the series that have points in a summary, and its encoding."""
 
 import json
 import sys
@@ -22,7 +22,7 @@ from iotdb_cluster.types.schema import DataType
 
 _TEXT_MAX_BYTES = 1 << 30
 _NAME_BYTES = 150
-"""About the memory of a name, without its characters."""
+"""The approximate memory of a name, without its characters."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -34,7 +34,7 @@ class StoredSeries:
 
     devices: Sequence[str]
     keys: Sequence[ColumnKey]
-    """Both are sorted."""
+    """The measurements with their types. Like `devices`, they are sorted."""
     codes: Positions
     """For each series: the position of its device times the number of keys, plus the position of its key."""
 
@@ -53,7 +53,10 @@ class StoredSeries:
         return self.codes[numbers] % len(self.keys)
 
     def namesakes(self, wanted: SeriesTable) -> tuple[Positions, Positions]:
-        """The stored series with the path of a wanted one, of any type: the position in `wanted`, and the number."""
+        """Find the stored series that have the path of a wanted series, whatever their type.
+
+        Returns two arrays: each match's position in `wanted`, and its number in this list.
+        """
         devices = np.array([self._position_of(device) for device in wanted.devices], np.int64)[wanted.device_of]
         of_keys = [self._keys_by_name.get(name, (0, 0)) for name, _ in wanted.keys]
         bounds = np.array(of_keys, np.int64).reshape(-1, 2)[wanted.key_of]
@@ -75,14 +78,14 @@ class StoredSeries:
         return bounds
 
     def encode(self) -> bytes:
-        """The names as compressed JSON, then the codes as a packed array."""
+        """Encode the list: the names as compressed JSON, then the codes as a packed array."""
         keys = [[name, int(data_type)] for name, data_type in self.keys]
         text = json.dumps({"devices": list(self.devices), "keys": keys})
         return zlib.compress(text.encode("ascii")) + pack([self.codes])
 
     @classmethod
     def decode(cls, data: bytes, count: int) -> "StoredSeries":
-        """Read so many series. Raise `MalformedInput` if the bytes are damaged."""
+        """Decode a list of `count` series. Raises `MalformedInput` if the bytes are damaged."""
         try:
             stream = zlib.decompressobj()
             names = json.loads(stream.decompress(data, _TEXT_MAX_BYTES))

@@ -28,7 +28,7 @@ class SummaryUnusable(Exception):
 
 
 def load_summary_index(disk: Disk, path: str) -> SummaryIndex:
-    """Raise `Corruption` or `MalformedInput` if the file is missing or damaged."""
+    """Read the index of a summary file. Raises `Corruption` or `MalformedInput` if it is missing or damaged."""
     head = read_stored(disk, path, 0, HEAD_BYTES)
     size = disk.size(path)
     index = read_stored(disk, path, HEAD_BYTES, min(size, index_bytes_in(head)))
@@ -68,7 +68,10 @@ class Summary:
         return found
 
     def runs(self, numbers: Positions, names: Collection[str] = (), *, by_hour: bool = False) -> RunStatistics:
-        """The totals or the hours of some series, with the named partial aggregates. See `SummaryContent`."""
+        """Read the statistics of the series with these numbers, as totals or by hour.
+
+        `names` are the partial aggregates to include. See `SummaryContent` for their form.
+        """
         blocks = self.index.hours if by_hour else self.index.totals
         assert blocks is not None, "the caller has seen that there are hours"
         is_wanted = np.zeros(self.index.series_count, np.bool_)
