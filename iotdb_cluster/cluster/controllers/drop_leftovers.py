@@ -52,7 +52,7 @@ def _old_databases_near(state: MetaState, path: str) -> tuple[str, ...]:
 
 
 def check_offer(store: GroupStore, state: MetaState, move: Move) -> None:
-    """Raise `Busy` if a move would separate a kept leftover of this store from a database whose rows it holds."""
+    """Raise `Busy` if a move would separate a dropped database's leftover from a live one whose rows it holds."""
     for leftover in kept_leftovers_in(store, state):
         slots = {slot for path in (leftover.path, *leftover.living) for slot in state.slot_map.slots_of(path)}
         if not slots.isdisjoint(move.slots):

@@ -1,4 +1,4 @@
-"""Enters the first password of the main account into the meta log, as ALTER USER would.
+"""Writes the first password of the main account to the meta log, as ALTER USER would.
 
 A new cluster serves no clients until then. A cluster of format 1 may, and each of its nodes uses its own setting
 `password`. A node that was added without that setting would accept the default password.

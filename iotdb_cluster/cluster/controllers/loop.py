@@ -93,7 +93,7 @@ class ControlLoop:
         self.stop = StopController(context, self._members)
 
     def after_turn(self, now_ms: int) -> None:
-        """Do what is due; the runtime calls this at the end of every turn."""
+        """Run the controllers that are due. The runtime calls this at the end of every turn of its event loop."""
         if now_ms >= self._check_at_ms and not self.stop.has_begun:
             self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
             self._check_groups(now_ms)
@@ -168,7 +168,7 @@ class ControlLoop:
         return due is None
 
     def _advance_group_membership(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
-        """Propose or report the next membership of a data group. True if this node leads it and no change is due."""
+        """Propose or report a data group's next membership. Return True if this node leads it and no change is due."""
         membership = _changeable(member.raft)
         header = NodeId(member.group)
         record = roster.group(header)

@@ -1,4 +1,4 @@
-"""Deletes what the data groups have of dropped databases (docs/internals/generations.md, "Purges").
+"""Deletes the data of dropped databases from the data groups (docs/internals/generations.md, "Purges").
 
 The leader of a group enters a purge when its applied meta log asks for one, and reports it when the entry is applied.
 The entry names its generation, so a repeated or late one does no harm. A new leader simply enters it again.
@@ -32,7 +32,7 @@ CHECK_MS = 50
 """The interval between checks of the recorded purges. They are also checked whenever the meta log changes."""
 
 REPEAT_MS = 250
-"""A purge that was not applied, or a report that has not arrived, is repeated after this time."""
+"""The time after which a purge that was not applied, or a report that has not arrived, is repeated."""
 
 LEFTOVER_CHECK_MS = 1_000
 

@@ -31,7 +31,7 @@ class Readiness:
         self.backlog: str | None = "the node starts"
         """A text that says why the node has not caught up since its start. Once it has, this stays None."""
         self._targets: dict[GroupId, LogIndex] = {}
-        """The commit indexes that the present round must reach."""
+        """The commit index that each group must reach in the present round of catching up."""
         self._round_begun_at_ms: int | None = None
         self._last_round_ms: int | None = None
         self._led_at_ms: dict[GroupId, int] = {}

@@ -4,7 +4,7 @@ from iotdb_cluster.types.identity import LogIndex
 
 
 class CatchUp:
-    """Measures replication in rounds (Raft thesis, "Catching up new servers").
+    """Decides whether a peer has caught up, by rounds of replication (Raft thesis, "Catching up new servers").
 
     A round ends when the peer has all that was committed at its beginning. A fast round means caught up.
     """

@@ -29,7 +29,7 @@ class SaveHardState:
 
 @value
 class SaveEntries:
-    """Make entries durable. They replace everything in the log from the first one's index on."""
+    """An effect that makes entries durable. They replace everything in the log from the first one's index on."""
 
     entries: tuple[Entry, ...]
 
@@ -48,7 +48,7 @@ class SaveSnapshotPoint:
 
 @value
 class Send:
-    """Call `to` with `message`. The runtime then steps `Answered` or `CallFailed`."""
+    """An effect that sends `message` to the member `to`. Its outcome comes back as `Answered` or `CallFailed`."""
 
     to: NodeId
     message: Message
@@ -57,7 +57,7 @@ class Send:
 
 @value
 class Reply:
-    """Answer the request that came with `token`."""
+    """An effect that sends `answer` to the request that came with `token`."""
 
     token: Token
     answer: Answer
@@ -101,7 +101,7 @@ class Committed:
 
 @value
 class ReadConfirmed:
-    """The read with `token` is linearizable once the state machine has applied `index`."""
+    """Reports that the read with `token` is linearizable once the state machine has applied `index`."""
 
     token: Token
     index: LogIndex

@@ -26,7 +26,7 @@ class Received:
 
 @value
 class Answered:
-    """`peer` answered `message`, which this member sent."""
+    """The event that `peer` has responded to `message`, which this member sent."""
 
     peer: NodeId
     message: Message
@@ -35,7 +35,7 @@ class Answered:
 
 @value
 class CallFailed:
-    """`peer` did not answer `message`. It may have processed it all the same."""
+    """The event that `peer` has not responded to `message`. It may have processed it all the same."""
 
     peer: NodeId
     message: Message
@@ -52,7 +52,7 @@ class BytesMoved:
 
 @value
 class Propose:
-    """Append these payloads one after the other. Answered by `Accepted` or `Refused`."""
+    """A request to append these payloads in order. It is answered by `Accepted` or `Refused`."""
 
     token: Token
     payloads: tuple[Payload, ...]
@@ -74,7 +74,7 @@ class Persisted:
 
 @value
 class ChangeMembership:
-    """Propose a membership; `rest` is appended to the entry's body. Answered like `Propose`."""
+    """A request to change the membership, answered like `Propose`. `rest` is appended to the entry's body."""
 
     token: Token
     membership: Membership
@@ -83,7 +83,7 @@ class ChangeMembership:
 
 @value
 class TransferLeadership:
-    """Hand leadership over to `to`, or to the best follower. Ignored by a member that does not lead.
+    """A request to hand the leadership over to `to`, or to the best follower. Only a leader acts on it.
 
     If the target `may_decline` and does so, the leader goes on, and ignores that target for a while.
     """
@@ -108,7 +108,7 @@ class SnapshotSent:
 
 @value
 class SnapshotInstalled:
-    """The state machine was durably replaced by a snapshot up to `last`, where `membership` is in force."""
+    """The event that a snapshot up to `last`, where `membership` is in force, has durably replaced the state."""
 
     last: EntryId
     membership: Membership
@@ -133,7 +133,7 @@ class Compact:
 
 @value
 class ContextChanged:
-    """This node's meta log has changed: its last entry, its last applied entry, or the removed nodes.
+    """The event that this node's meta log has changed: its last entry, last applied entry, or removed nodes.
 
     `targets_may_decline`: the cluster's format allows a meta index in `TimeoutNow`. It is never set in the meta group.
     """

@@ -1,4 +1,4 @@
-"""How a follower appends entries and how far it commits."""
+"""The rules by which a follower appends and commits entries."""
 
 from iotdb_cluster.cluster.raft.messages import AppendRequest, LogCheck, Verdict
 from iotdb_cluster.cluster.raft.state import GroupState

@@ -26,7 +26,7 @@ class Heartbeats:
         self.commit_told: LogIndex = -1
         """The commit index that the last heartbeat carried."""
         self.acked_round = 0
-        """The newest round of reads for which the peer has confirmed this leader."""
+        """The newest round of heartbeats in which the peer has confirmed this leader, for strong reads."""
         self._round_asked = 0
         self._inflight: InflightHeartbeat | None = None
         self._sent_ms = 0

@@ -74,7 +74,10 @@ class Progress:
         self.expects_match = False
         """False while `next_index` is a guess. The leader then sends a single entry, which costs little if it fails."""
         self.installed_index: LogIndex = 0
-        """Last index of the snapshot that the peer installed. It proves no match, but hints below it are outdated."""
+        """The last index of the snapshot that the peer has installed.
+
+        It proves no match, but heartbeat responses that name an earlier last entry are outdated.
+        """
         self.appends: list[InflightAppend] = []
         self.append_sent_ms = 0
         self.spare_until_ms: int | None = None
@@ -230,7 +233,7 @@ class Progress:
     # ---- inside ----
 
     def _continue_after(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
-        """Continue after `last` if the log contains it, else after the last entry that can be common."""
+        """Set `next_index` after the peer's `last` entry, or after the last possibly common one if the log lacks it."""
         if log.contains(last):
             # Keep at least one entry to send: only the answer to an append proves a match.
             meet = min(last.index, max(sendable - 1, log.snapshot.index))

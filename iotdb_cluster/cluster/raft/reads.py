@@ -32,7 +32,7 @@ class ReadQueue:
         self._waiting: deque[PendingRead] = deque()
         self._is_closed = False
         self.round = 0
-        """The newest round. Heartbeats carry it."""
+        """The number of the newest round of heartbeats that confirms reads. Each heartbeat carries it."""
 
     def __len__(self) -> int:
         return len(self._waiting)

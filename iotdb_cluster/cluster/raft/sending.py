@@ -45,7 +45,7 @@ class Sender:
         self._burst_until_ms = 0
         """The end of the present burst of appends. Until then, only regular heartbeats carry the commit index."""
         self.next_delayed_ms = state.now_ms
-        """When to send a delayed call: a new commit index, or the entries for a spare voter."""
+        """When the next delayed call is due: a new commit index, or entries for a voter outside the last quorum."""
 
     def note_appended(self, entries: Sequence[Entry]) -> None:
         """Record newly appended entries: mark all but plans as urgent, and notice a burst of appends."""
@@ -100,7 +100,7 @@ class Sender:
         return LogCheck(peer, state.log.history, forgotten, has_diverged=standing.has_diverged and has_majority)
 
     def _delay_appends(self, progress: Progress, until_ms: int) -> None:
-        """Collect entries for a spare voter, so that one call and one sync carry many of them.
+        """Hold back entries for a voter that the last quorum did not need, so that one call and sync carry many.
 
         The delay ends early if somebody may wait for this voter, or if its next call is full.
         """

@@ -43,7 +43,7 @@ class Standing:
         It must still have the entries up to this index.
         """
         self.has_regressed = False
-        """The peer has lost acknowledged entries, and counts for no quorum."""
+        """True if the peer has lost acknowledged entries. It then counts for no quorum."""
         self.agreement = Agreement.UNDISPUTED
         self.is_checked = True
         """Whether the peer has compared its log with the leader's. Until then, each heartbeat carries a `LogCheck`."""

@@ -64,7 +64,10 @@ class RaftView:
 
     @property
     def left_mark(self) -> LeftMark:
-        """The mark to keep when this replica is dropped. It is never behind the mark of an earlier replica."""
+        """The term, vote and last entry to remember when this replica is dropped.
+
+        It is never behind the mark of an earlier replica.
+        """
         return LeftMark(self._state.hard_state, self._state.voting_position)
 
     @property
@@ -197,7 +200,7 @@ class RaftView:
 
     @property
     def next_deadline_ms(self) -> int:
-        """The latest time for the next `Tick`."""
+        """The latest time at which this member must get its next `Tick` event."""
         if self._leadership is not None:
             return self._leadership.next_beat_ms
         if self._offer is not None:

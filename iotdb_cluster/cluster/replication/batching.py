@@ -14,10 +14,10 @@ WAIT_MAX_MS = 10
 """The longest wait for the next proposals of callers that were just answered."""
 
 LARGE_PROPOSAL_BYTES = 32 * 1024
-"""A group of one member does not wait for the callers of proposals of this size, if its disk is fast."""
+"""The mean size of proposals from which a single-member group with a fast disk does not wait for more callers."""
 
 FAST_SYNC_MS = 4
-"""A disk is fast if a batch is answered within this time."""
+"""The time within which a batch must be answered for the disk to count as fast."""
 
 SKIPPED_WAITS_MAX = 16
 """The maximum number of batches that skip the wait after the expected callers did not return.
@@ -134,7 +134,9 @@ class ProposalBatcher:
         of_group.expected.expect(len(of_group.batch.proposals) + count, took_ms, now_ms, WAIT_MAX_MS)
 
     def hold(self, busy: Iterable[GroupId], now_ms: int) -> int | None:
-        """End a turn: proposals of `busy` groups wait for an event, others for expected callers.
+        """Decide at the end of a turn which proposals must wait.
+
+        Those of `busy` groups wait for a Raft event, and the others for the callers that are expected.
 
         Return when the first wait ends, or None. Sets `is_due` if some proposals need not wait.
         """

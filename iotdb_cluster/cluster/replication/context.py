@@ -36,7 +36,7 @@ class Submit(Protocol):
 
 @dataclass(slots=True)
 class Context:
-    """Dependencies of a member, so that the simulator can replace them.
+    """The dependencies that a node's group members share, collected so that the simulator can replace them.
 
     Only `me` and the fields from `is_closing` on change. A node may take another identifier until others rely on it.
     """

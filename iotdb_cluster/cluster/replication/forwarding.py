@@ -16,11 +16,11 @@ from iotdb_cluster.pending import Pending, while_advancing
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 SMALL_BYTES = 16_384
-"""A larger plan gets a call of its own, because it would delay the others."""
+"""The largest plan that may share a call. A larger one gets a call of its own, because it would delay others."""
 
 
 class QueuedTooLong(NoLeader):
-    """A plan waited for earlier calls to its node until its deadline. It was never sent."""
+    """The error for a plan that was never sent, because it waited for earlier calls until its deadline."""
 
 
 @dataclass(slots=True, eq=False)

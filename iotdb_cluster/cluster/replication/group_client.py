@@ -43,7 +43,7 @@ QUICK_ROUNDS = 6
 """The number of rounds after which the pauses grow. A planned change of leaders is over by then."""
 
 _UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.PARTITION_NOT_READY})
-"""Errors that concern the member, not the request."""
+"""The status codes that say that a member is unavailable, not that the request is wrong."""
 
 
 class _Weight(IntEnum):

@@ -80,7 +80,10 @@ class OptionalJobs:
                 self._pause(job.group, job.inputs, FailureCause.DEATHS, least_attempts=job.deaths)
 
     def stop(self) -> None:
-        """End the running job, and allow no other. Otherwise a planned stop would count as a death."""
+        """Tell the running job to end, and allow no other, because the node is stopping.
+
+        Otherwise a planned stop would count as a crash during the job.
+        """
         self._is_node_stopping = True
 
     # -- before a job

@@ -89,7 +89,7 @@ class RaftMember(ABC):
         It is kept for reports, and any thread may read it.
         """
         self._late_index: LogIndex = 0
-        """The last index for which a read has waited in vain."""
+        """The last read index that this member has failed to apply in time."""
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
         self._note_history(raft.log.snapshot.index)  # the start may have shortened the log

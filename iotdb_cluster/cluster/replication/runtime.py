@@ -45,14 +45,17 @@ class Steppable(Protocol):
 
     @property
     def next_deadline_ms(self) -> int:
-        """The latest time for the next `Tick`."""
+        """The latest time at which the member must get its next `Tick` event."""
 
     @property
     def should_batch(self) -> bool:
         """True while an append call runs. New proposals could not be sent yet, so they should gather in a batch."""
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Step the core and carry out its effects. Those that need a sync go to `Runtime.after_sync`."""
+        """Pass events to the Raft core, and carry out its effects.
+
+        Those that need a sync go to `Runtime.after_sync`.
+        """
 
     def after_turn(self, now_ms: int) -> None:
         """Flush the state and compact the log if they have grown too large."""
@@ -184,7 +187,7 @@ class Runtime:
         self._saved[group] = last
 
     def turn(self) -> int:
-        """Do everything that is due. Return the milliseconds until the next turn.
+        """Run one iteration of the event loop, and return the milliseconds until the next one is due.
 
         A `Fault` means that the node must stop. Effects that depend on the failed write are never released.
         """

@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 class Syncs(NamedTuple):
-    """The waits for the disk in some span of time."""
+    """The mean and the longest wait for the disk during some period."""
 
     mean_ms: int | None = None
     """The mean duration of a sync, or None if there was no sync."""

@@ -349,7 +349,7 @@ class RealDisk:
                 self._sync_directory(source.parent)
 
     def link(self, old: str, new: str) -> bool:
-        """Make a hard link. False on FAT and some network file systems, and across a mount point."""
+        """Make a hard link. Return False if that is impossible: on FAT, some network file systems, or across mounts."""
         source, target = self._at(old), self._writable("link", new)
         with _as_storage_failure("link", old):
             self._make_directory(target.parent)
@@ -381,7 +381,10 @@ class RealDisk:
                 self._sync_directory(full.parent)
 
     def free_bytes(self) -> int:
-        """Bytes that an ordinary user may still write to this file system, and those of the ballast."""
+        """Return the bytes that an ordinary user may still write to this file system, plus the ballast.
+
+        The ballast is the disk space that the node has set aside for emergencies.
+        """
         with _as_storage_failure("free bytes", str(self.root)):
             return self.ballast.free_bytes()
 

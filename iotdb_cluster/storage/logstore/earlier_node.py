@@ -23,7 +23,7 @@ def has_files_of_node(disk: Disk) -> bool:
 
 
 def earlier_nodes(disk: Disk) -> list[str]:
-    """The directories of all earlier nodes."""
+    """Return the subdirectories that hold the files of earlier nodes of this directory."""
     return [name for name in disk.list_directory("") if _EARLIER_NODE.fullmatch(name)]
 
 

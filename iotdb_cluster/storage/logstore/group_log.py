@@ -27,7 +27,7 @@ from iotdb_cluster.types.membership import Membership
 
 @dataclass(frozen=True, slots=True)
 class RecoveredGroup:
-    """A group as it was last saved.
+    """The log, term, vote and snapshot point of one group, as they were last saved.
 
     If not `present`, the replica was dropped and only `mark` is left. `snapshot_membership` is None while the log
     begins at index 1. `entries` follow `snapshot` without a gap. `commit_index` may lag, and `history` may be outdated.

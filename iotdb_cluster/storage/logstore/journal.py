@@ -61,7 +61,10 @@ _BASES_BYTES = 1024
 """The bytes that a segment must allow for each group's base: its term, vote and snapshot point."""
 
 NOTES_SYNC_MS = 1_000
-"""Notes are synced once writes have paused for this long. An earlier sync could delay the next write."""
+"""How long writes must pause before the notes (commit indexes and histories) are synced.
+
+An earlier sync could delay the next write.
+"""
 
 _SMALL_BATCH_BYTES = 8_192
 """The largest batch that counts as small. Zeros ahead of a larger one would cost about as much as they save."""
@@ -114,7 +117,7 @@ class _Writer:
 
 
 class Journal:
-    """The log of all groups. Call `recover` first, and use it from one thread at a time.
+    """The durable Raft log of all groups of a node. Call `recover` first, and use it from one thread at a time.
 
     After a `StorageFailure` every call raises it again, and the node must stop.
     """
@@ -150,7 +153,7 @@ class Journal:
         self._begun_ms = 0
         """When the newest segment began."""
         self.format = FORMAT_2
-        """The cluster has at least this format. Notes stay in memory until it allows them."""
+        """The lowest format that the cluster is known to have. Notes stay in memory until it allows writing them."""
         self._new_commits: set[GroupId] = set()
         self._new_histories: set[GroupId] = set()
         self._notes_sync_at_ms: int | None = None
@@ -286,7 +289,7 @@ class Journal:
         self._damaged_up_to = max(self._damaged_up_to, up_to)
 
     def close(self) -> None:
-        """Sync, mark the log as durable and close it. After a failure only close."""
+        """Sync the log, mark it as durable and close it. After a failure, it is only closed."""
         if self._writer is None:
             return
         if not self._failed:
@@ -478,7 +481,7 @@ class Journal:
             writer.sync()
 
     def _has_room_for(self, count: int) -> bool:
-        """True if so many bytes fit on the disk, and leave room for the next batches."""
+        """Return True if `count` bytes fit on the disk, and leave enough space for the next batches."""
         return self._disk.free_bytes() >= count + self._settings.quiet_slack_bytes
 
     def _is_mostly_old(self, length: int) -> bool:

@@ -15,7 +15,7 @@ from iotdb_cluster.types.identity import GroupId
 
 @dataclass(slots=True)
 class Recovered:
-    """The content of all segments.
+    """The state of the log that was read from all its segments.
 
     `older` maps every segment but the newest to its size. A crash may leave some below `needed_from`; they do not
     count. `newest` is None for an empty directory.

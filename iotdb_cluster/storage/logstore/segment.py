@@ -55,7 +55,7 @@ class SegmentEnd:
 
 @dataclass(frozen=True)
 class SegmentHeader:
-    """The segment header.
+    """The header at the beginning of a log segment.
 
     `previous` is the durable end of the segment before it. `needed_from` is the oldest segment that still counts.
     """
@@ -111,7 +111,7 @@ class SegmentScan:
 
 
 def batch_room() -> bytes:
-    """Room for a batch's header, to be filled by `finish_batch`."""
+    """Return zero bytes that reserve the space for a batch's header, which `finish_batch` fills in."""
     return bytes(BATCH_HEADER_BYTES)
 
 

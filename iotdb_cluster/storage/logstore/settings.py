@@ -28,7 +28,7 @@ class JournalSettings:
 
     @property
     def fill_step_bytes(self) -> int:
-        """While batches are small, the newest segment is filled ahead with so many zeros at a time."""
+        """The number of zeros by which the newest segment is filled ahead at a time, while batches are small."""
         return min(MIB // 4, self.segment_max_bytes // 4)
 
     def __post_init__(self) -> None:

@@ -43,7 +43,7 @@ def _tail_word(tail: bytes) -> int:
 
 
 def murmur128_sum(key: bytes, seed: int) -> int:
-    """The sum of both halves of the hash, unsigned."""
+    """Return the unsigned sum of both 64-bit halves of the key's MurmurHash3, in IoTDB's variant."""
     h1 = h2 = seed & _MASK
     whole = len(key) & ~15
     for offset in range(0, whole, 16):

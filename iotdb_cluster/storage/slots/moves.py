@@ -133,7 +133,7 @@ class MoveBook:
 
     @property
     def is_fence_up(self) -> bool:
-        """True while writers wait for a fence, or soon will: between the copy and the decision."""
+        """True while a move blocks writes, or is about to: from the end of its initial copy until its decision."""
         return any(record.copied and record.decision is None for record in self.records)
 
     @property
@@ -232,7 +232,7 @@ class SlotState:
         return self.is_held and self.step is MoveStep.FENCE
 
     def after(self, step: MoveStep, move: int) -> "SlotState":
-        """The state after an entry; `self` if the entry has no effect."""
+        """Return the slot's state after a step of a move, or `self` if the step has no effect."""
         if (move, RANK[step]) <= self.rank:
             return self
         is_held = step not in DROPPED_AFTER and (self.is_held or step is MoveStep.INSTALL)

@@ -14,13 +14,13 @@ from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
 
 ALL_GROUPS = 0
-"""The limit of a database that is spread over all data groups, however many there are."""
+"""The value in `Placement.limits` for a database that is sharded over all data groups, however many there are."""
 
 WEIGHED_BYTES = 1 << 20
 """The size from which a slot is balanced by its bytes. Smaller slots are balanced only by their number."""
 
 _EMPTY_BYTES = 1_024
-"""The least weight of a bucket. Smaller sizes are not reported precisely."""
+"""The smallest weight of a bucket, in bytes. Smaller sizes are not reported precisely."""
 
 _EMPTY_SHARE_DIVISOR = 10
 """Each bucket's weight is raised by the mean size of its database's buckets, divided by this number."""
@@ -188,7 +188,7 @@ class Placement:
         return planned if budget.take(moving_bytes) else None
 
     def _weights_of_names(self) -> dict[Slot, int]:
-        """The bytes of the databases that are not spread, for each slot that has enough of them to be weighed."""
+        """Return the size of the unsharded databases in each slot that has at least `WEIGHED_BYTES` of them."""
         found: dict[Slot, int] = {}
         for database in sorted(self.sizes.keys() - self.limits.keys()):
             slot = slot_of(database)

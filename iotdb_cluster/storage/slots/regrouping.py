@@ -12,7 +12,7 @@ from iotdb_cluster.types.identity import NodeId
 
 
 def even_count(node_count: int, replica_num: int) -> int:
-    """The fewest groups whose replicas fill all nodes evenly."""
+    """Return the smallest number of groups whose replicas fill all nodes evenly."""
     return min(BUCKETS, node_count // gcd(node_count, replica_num))
 
 

@@ -59,7 +59,10 @@ class ChangedRanges:
         return ChangedRanges(backlog.after_step(ALL_TIMES.last + 1, takes=True))
 
     def with_moved(self, moved: "ChangedRanges") -> "ChangedRanges":
-        """Add the changes of buckets that have moved here. If only one part records, anything may have changed."""
+        """Return the changes with those of buckets added that have moved here.
+
+        If only one of the two sides was recording changes, anything may have changed.
+        """
         if not self.is_recording and not moved.is_recording:
             return self
         spans = [*moved.backlog.taken, *moved.backlog.waiting]

@@ -44,7 +44,7 @@ class DeviceExpiry:
         return replace(newer, times=self.times if self.times == moved.times else {})
 
     def exceptions_to(self, rule: str) -> frozenset[str]:
-        """The rules within a pattern whose devices keep their points for longer."""
+        """Return the devices and patterns within the pattern `rule` that keep their points for longer than it says."""
         below = rule.removesuffix(BELOW) + "."
         until = self.times[rule]
         return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))

@@ -39,7 +39,7 @@ class Pins:
                 self.retire(self._waiting.pop(pin, ()))
 
     def retire(self, files: Iterable[Retired]) -> None:
-        """Let `take_free` return these files, as soon as no reader holds them."""
+        """Mark these files as replaced, so that `take_free` returns them as soon as no reader holds them."""
         for file in files:
             holder = self.holder_of(file)
             if holder is None:

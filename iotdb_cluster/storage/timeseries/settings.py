@@ -18,7 +18,7 @@ class StoreSettings:
     """
 
     memtable_limit_bytes: int = 64 * MIB
-    """The store asks for a flush when its points in memory exceed this."""
+    """The size of the points in memory above which the store asks for a flush."""
     rows_per_row_group: int = 65_536
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
     piece_cells: int = 1 << 19

@@ -114,7 +114,7 @@ class StoreState:
         Expiry does not count, as its deletions replace each other.
         """
         self.removable_bytes = 0
-        """The size of files that lost all their points since the last flush began. They go after the next one."""
+        """The size of the files that have lost all their points since the last flush began. The next one drops them."""
         self.has_dropped_files = False
         """True if a database with files was dropped since the last flush began."""
         self.has_generations = False
@@ -157,7 +157,7 @@ class StoreState:
         return unflushed
 
     def thaw(self, unflushed: Unflushed) -> None:
-        """Undo `freeze`. What was applied since then stays, and counts as later."""
+        """Undo `freeze` after a failed flush. What was applied since then stays, and counts as newer."""
         with self.lock:
             for database in self.databases.values():
                 self.active_bytes += database.active.put_back(database.frozen)

@@ -128,7 +128,7 @@ class GroupStore:
 
     @property
     def covered(self) -> EntryId:
-        """The last log entry whose effects are in files. Only later entries are needed."""
+        """The last log entry whose effects are in files. Only later entries need to be replayed after a restart."""
         return self.files.catalog.root.covered
 
     @property
@@ -162,7 +162,7 @@ class GroupStore:
     def apply(
         self, entry_id: EntryId, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION
     ) -> None:
-        """Apply a plan of the group's log. A `RequestError` is its outcome.
+        """Apply a plan of the group's log. If the plan is refused, the raised `RequestError` is its outcome.
 
         A delete affects only `buckets`. A new database gets `generation`.
         """

@@ -52,7 +52,7 @@ class StoreFiles:
         )
         self.catalog = catalog
         self.widened = NONE_WIDENED
-        """The widened series according to the manifest."""
+        """The series whose data type was widened, according to the manifest."""
         self._state = state
         self._moves = moves
         self._submit = submit
@@ -71,11 +71,11 @@ class StoreFiles:
         self.widened = self._state.schema.widened
 
     def note_missing(self) -> None:
-        """Count the files as damaged that the catalog names and the directory lacks."""
+        """Record as damaged the files that the catalog names but the directory lacks."""
         self.place.health.damaged.update(missing_files(self.place, self.catalog))
 
     def drop(self) -> None:
-        """Remove the whole directory. The node's cache must keep no file open, because that would hold its room."""
+        """Remove the whole directory, after closing its cached files, which would otherwise keep their disk space."""
         self.access.opened.close()
         self.place.empty_directories.close()
         self.place.disk.remove_directory(self.place.directory)

@@ -50,7 +50,7 @@ def recent_deletions(manifest: Manifest, deletions: Sequence[Deletion]) -> tuple
 
 @dataclass(frozen=True, slots=True)
 class PresentDatabase:
-    """A database after the last applied entry. It never changes, so any thread may use it."""
+    """The state of a database after the last applied entry. It never changes, so any thread may use it."""
 
     owner: Database
     files: FileSet
@@ -114,7 +114,10 @@ class StoreHistory:
         self.disputes = Disputes(place.disk, place.directory)
         self.undecided = UndecidedNotes(place.disk, place.directory)
         self.knows_generations = True
-        """False if the store has lost its catalog. No data file names the generation of its database."""
+        """True if the generations of the databases are known.
+
+        They are lost with the catalog: no data file names them.
+        """
         self.usable_earlier_files: dict[str, bool] = {}
         """For the path of each file of an earlier node that a copy has tested, whether it may be linked."""
         self._copies: list[object] = []
@@ -194,7 +197,7 @@ class StoreHistory:
 
     @property
     def is_copying(self) -> bool:
-        """True while a copy counts on the present files. No compaction may replace them meanwhile."""
+        """True while a copy from another replica relies on the present files. No compaction may replace them then."""
         return bool(self._copies)
 
     @contextmanager

@@ -44,7 +44,7 @@ from iotdb_cluster.types.identity import EntryId
 log = structlog.get_logger()
 
 _DELETES_IN_MEMORY = 256
-"""The store asks for a flush after this many deletes."""
+"""The number of deletes after which the store asks for a flush."""
 
 _SURVEY_ROOM_BYTES = 16 * MIB
 """The free disk space that a survey needs to save its results. With less, the next job's catalog saves them."""
@@ -256,7 +256,7 @@ class StoreJobs:
         postponed: frozenset[str] = frozenset(),
         ordered_before: float = -inf,
     ) -> Job | None:
-        """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
+        """Begin a job that merges files or drops deleted points, or return None if none is worth it; see `Chooser`.
 
         The job may be a survey that the choice needs first. So call this again after each job.
 
@@ -315,7 +315,7 @@ class StoreJobs:
         return self._space.waiting([Usable(database, unusable) for database in databases], reclaim)
 
     def _usable_databases(self, postponed: frozenset[str] = frozenset(), ordered_before: float = -inf) -> list[Usable]:
-        """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
+        """Return the databases that may be compacted. Those with moved files that no catalog names yet may not."""
         unnamed = self._moves.unnamed_databases
         databases = self._state.databases
         paused = self._files.place.health.unusable | self._reserved_paths

@@ -88,7 +88,10 @@ def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], ro
 
 
 def widened_in(widened: WidenedSeries, parts: Mapping[str, Buckets | None]) -> WidenedSeries:
-    """The widened series of some buckets of databases. Those of other buckets must not outdate a saved checksum."""
+    """Return the widened series within these databases or buckets.
+
+    Those of other buckets are left out, because they must not invalidate a saved checksum.
+    """
     return WidenedSeries(
         {
             device: keys

@@ -148,7 +148,10 @@ class StoreOrdering:
     def begin(
         self, plan: OrderingPlan, should_stop: Callable[[int], bool] = lambda next_bytes: False
     ) -> OrderingJob | None:
-        """Begin to write the new files. None if the plan is outdated. See `CompactionJob` for `should_stop`."""
+        """Return the job that writes a plan's tiles, or None if it cannot begin or the plan is outdated.
+
+        See `CompactionJob` for `should_stop`.
+        """
         if self.is_running or not supports(self._files.place.settings.format, Feature.TILES) or not self._holds(plan):
             return None
         # The result of that compaction would outdate the plan, and all tiles would be written in vain.
@@ -208,7 +211,10 @@ class StoreOrdering:
     # -- the switch
 
     def begin_switch(self) -> SwitchJob | None:
-        """Begin to put finished files into the catalog. None if there are none. Raise `Busy` if another job runs."""
+        """Return the job that puts finished tiles into the catalog, or None if there are none.
+
+        Raises `Busy` if another job runs.
+        """
         ordering = self._ordering
         if ordering is None or ordering.stage is not _Stage.READY:
             return None

@@ -123,7 +123,7 @@ class StoreReads:
         return self._pinned(reader, [view.files])
 
     def open_devices(self, devices: Collection[str]) -> list[DatabaseReader]:
-        """A reader for each database of some devices. Unknown devices are left out."""
+        """Open one reader for each database that has some of these devices. Unknown devices are left out."""
         views = self._state.database_views(devices)
         return [self._pinned(DatabaseReader(view, self._access, self._summaries), [view.files]) for view in views]
 

@@ -55,7 +55,7 @@ class StoreSpace:
         return min(self._state.removable_bytes, self.file_bytes)
 
     def is_worth_flush(self, worth_bytes: int) -> bool:
-        """True if a flush would free more than so many bytes, or the files of a dropped database.
+        """Return True if a flush would free more than `worth_bytes`, or the files of a dropped database.
 
         With 0, any delete is worth a flush, because the next compaction may free something.
         """

@@ -47,7 +47,7 @@ DOUBT_MS = 15_000
 
 
 class Evidence(NamedTuple):
-    """A comparison in which this disk was far slower than a majority."""
+    """The result of a comparison in which this node's disk was far slower than those of a majority."""
 
     own_ms: int
     others_ms: int
@@ -76,7 +76,7 @@ class DiskJudge:
         self._means: deque[tuple[int, int]] = deque(maxlen=USUAL_ROUNDS)
         """The time and the mean sync duration of each of the last rounds that had syncs."""
         self._longest_ms: dict[int, int] = {}
-        """The longest sync of each period in the window of stalls, by the number of the period."""
+        """The longest sync in each recent period of `STALL_PERIOD_MS`, by the number of the period."""
         self._stall_rounds_left = 0
         self._doubt_until_ms = 0
         self._bad_rounds = 0

@@ -74,7 +74,7 @@ class _Tenure:
 
 
 class HeaderWatch:
-    """Decides which groups this node should hand back to their headers.
+    """Decides when this node should hand a group's leadership back to its header, the preferred leader.
 
     The header must have answered for `settle_ms`, without a pause of `contact_ms`. So a node that has just started or
     is about to stop gets no group. A failed hand-over is repeated after another `settle_ms`, or later if the

@@ -1,4 +1,7 @@
-"""How long a node that has failed as a leader gets no group back (docs/internals/consensus.md, "The pause")."""
+"""Decides how long a node that has failed as a leader gets no leadership back.
+
+See docs/internals/consensus.md, "The pause".
+"""
 
 from enum import Enum, auto
 

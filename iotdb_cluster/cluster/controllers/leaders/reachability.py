@@ -40,7 +40,7 @@ Probes disagree for a round or two when a node starts or stops.
 
 
 class HeardLinks(NamedTuple):
-    """The links that another node has reported last."""
+    """The last probe report of another node, and when it arrived."""
 
     at_ms: int
     links: Links

@@ -24,7 +24,7 @@ from iotdb_cluster.types.plans import PlanKind
 log = structlog.get_logger()
 
 ASK_AGAIN_MS = 500
-"""The pause of a starting node that waits for others."""
+"""The pause between the attempts of a starting node that waits for other nodes."""
 
 MEMBERSHIP_CHECK_MS = 5_000
 """How often a node without a leader of the meta group asks the others whether it is still a member."""

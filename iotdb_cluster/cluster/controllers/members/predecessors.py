@@ -28,7 +28,7 @@ WAIT_MS = 250
 """The pause before the next attempt while this node cannot ask for a removal yet."""
 
 RETRY_MS = 2_000
-"""The pause after a refusal. Each attempt is a line in the audit log."""
+"""The pause after a refused request for a removal. Each attempt is a line in the audit log."""
 
 
 class RemovalRequests(Protocol):
@@ -102,7 +102,7 @@ class Predecessors:
 
     @property
     def _is_current(self) -> bool:
-        """True if this node has applied the whole meta log. After a start, its state passes through earlier ones."""
+        """True if this node has applied the whole meta log. After a start, its state passes through earlier states."""
         meta = self._cluster.member
         return meta is not None and meta.is_up_to_date
 

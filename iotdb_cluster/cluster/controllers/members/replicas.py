@@ -144,7 +144,7 @@ class ReplicaController:
         return ContextChanged(meta.raft.last_id, meta.applied, meta.state.tombstones, targets_may_decline)
 
     def _make(self, record: GroupRecord) -> None:
-        """Make a replica; only an initial member that never had one starts with the bootstrap entry."""
+        """Create a replica. Only an initial member that never had one starts with the group's bootstrap entry."""
         context = self._context
         group = GroupId(record.header.identifier)
         is_initial_member = (

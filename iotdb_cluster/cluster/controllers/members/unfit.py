@@ -1,4 +1,4 @@
-"""What a node tells its operator when one of its replicas no longer fits the group."""
+"""Builds the messages that tell an operator why a replica no longer fits its group, and what to do."""
 
 from iotdb_cluster.errors import EntriesForgotten, LeaderResumed, UnfitReplica
 from iotdb_cluster.types.identity import META_GROUP

@@ -34,7 +34,7 @@ RELEASE_WAIT_MS = 2 * INSTALL_WAIT_MS
 
 
 class MoveController:
-    """Enters the next step of each move of a group that this node leads, and reports the applied ones to the meta log.
+    """Proposes the next step of each move in the groups that this node leads, and reports the applied steps.
 
     `due_steps` and `due_reports` decide that by applied entries alone, so a new leader continues where the last one
     stopped. This class only delays some of them. No delay is needed for safety:

@@ -30,7 +30,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.types.identity import GroupId, NodeId, Slot
 
 ASK_AGAIN_MS = 1_000
-"""Once a majority has the bulk, the leader asks the other members at this interval."""
+"""The interval at which a leader asks the remaining members for their initial copy, once a majority has it."""
 
 IDLE_POLL_MIN_MS = 10
 BUSY_POLL_MS = 20
@@ -199,7 +199,10 @@ class CopyController:
             raise Busy(f"the bulk of move {move} is not needed any more")
 
     async def _ask_members(self, member: DataGroupMember, record: MoveRecord) -> None:
-        """Find out which members have the bulk. Raises `Busy` with their responses unless a majority has it."""
+        """Ask the other members whether they have a move's initial copy (the bulk).
+
+        Raises `Busy` with their responses unless a majority has it.
+        """
         move = record.move.number
         progress, now_ms = self.progress[move], self._context.clock.now_ms()
         if self.is_copied(member, move) and now_ms < progress.ask_at_ms:
@@ -236,7 +239,7 @@ class CopyController:
             self._failures.clear(move)
 
     async def _copy_bulk(self, member: DataGroupMember, record: MoveRecord) -> None:
-        """Copy one round of the bulk."""
+        """Copy one round of the bulk, the initial copy that is made while the source still takes writes."""
         progress = self.progress[record.move.number]
         source = await self._sources.for_bulk(record, progress)
         check_install(member.store, self._cluster.state, source.content)

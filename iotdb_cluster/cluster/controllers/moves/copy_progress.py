@@ -33,7 +33,7 @@ Short refusals occur in every move, for example until the source has applied the
 WARN_AGAIN_MS = 60_000
 
 QUICK_RETRIES_MS = 1_000
-"""A step that fails is repeated without a pause for this long, because writers may be waiting for it."""
+"""How long a failing step is retried without a pause, because writers may be waiting for it."""
 
 LONGEST_RETRY_PAUSE_MS = 1_000
 
@@ -41,7 +41,7 @@ LONGEST_RETRY_PAUSE_MS = 1_000
 class CopyStage(Enum):
     NEEDS_BULK = "needs the bulk"
     HAS_BULK = "has the bulk"
-    """Only the last files are missing, so the source may fence."""
+    """The initial copy is complete. Only the last files are missing, so the source may stop its writes."""
     HAS_ALL = "has all"
     """All content up to the fence is durable on this node."""
 
@@ -102,7 +102,7 @@ class CopyProgress:
     install: GroupStep | None = None
     """In the stage `HAS_ALL`, the install step that this member proposes if it is the leader."""
     copied_at: set[NodeId] = field(default_factory=set)
-    """Other members of the target that have the bulk, as far as this leader knows."""
+    """The other members of the target group that this leader knows to have the initial copy (the bulk)."""
     ask_at_ms: int = 0
     bulk_retries: RetryBackoff = field(default_factory=RetryBackoff)
     member_retries: RetryBackoff = field(default_factory=RetryBackoff)
@@ -111,7 +111,7 @@ class CopyProgress:
     """The backoff for fetching the last files after the fence."""
 
     source: Node | None = None
-    """The node that gave the bulk, unless a later file of it was damaged."""
+    """The node that supplied the initial copy (the bulk), unless a later file from it was damaged."""
     damaged_sources: list[Node] = field(default_factory=list)
     """The nodes whose files were damaged. The one that failed most recently is last."""
     may_link: bool = True
@@ -120,19 +120,19 @@ class CopyProgress:
     A link would share the damage, whereas a source notices the damage when the file is read.
     """
     refused_since_ms: int | None = None
-    """When a source first refused the bulk."""
+    """When a source node first refused to offer the initial copy (the bulk)."""
     fenced_since_ms: int | None = None
-    """When this node first asked for the files behind the fence."""
+    """When this node first asked for the move's last files, after the source had stopped its writes."""
     has_begun_rest: bool = False
     is_fetching_rest: bool = False
     """True during the first attempt to fetch the last files, if they come from the node that gave the bulk."""
     last_copied: PlannedOffer | None = None
-    """The last offer whose planned files have all arrived."""
+    """The last offer of a source whose planned files have all arrived."""
     last_round_bytes: int | None = None
     last_round_at_ms: int = 0
 
     total_bytes: int | None = None
-    """The size of the last offer; None before there is one."""
+    """The total size of the files that a source has last offered, or None before the first offer."""
     pulled_bytes: int = 0
     started_ms: int = 0
     started_bytes: int = 0

@@ -38,7 +38,7 @@ class MoveLeftovers:
         self._context = context
         self._groups = groups
         self._staged: dict[DataGroupMember, dict[int, LogIndex | None]] = {}
-        """For each replica, the moves that may have staged files, with an index after their end once it is known."""
+        """For each replica, the moves that may have staged files, each with a log index after its end, once known."""
         self._ask_at_ms = 0
 
     def note_pull(self, member: DataGroupMember, move: int) -> None:
@@ -64,7 +64,7 @@ class MoveLeftovers:
                         self._context.runtime.call_soon(partial(member.end_move, move))
 
     async def _give_up(self, member: DataGroupMember, move: int) -> bool:
-        """Delete the staged files of a move, unless the replica has its install. True if they are gone."""
+        """Delete the staged files of a move, unless the replica has its install entry. Return True if they are gone."""
         runtime = self._context.runtime
         if not await runtime.run_in_turn(partial(member.moves.begin_giving_up, move)):
             return False

@@ -27,7 +27,7 @@ log = structlog.get_logger()
 class MoveSettings:
     mb_per_second: int = 64
     timeout_s: int = 600
-    """A move without progress for this long is aborted."""
+    """The time without progress after which a move is aborted."""
     call_timeout_ms: int = 5_000
     """The timeout of a call to a source node, after which the next node is asked. Writers may be waiting."""
 
@@ -38,7 +38,7 @@ class Pace(Enum):
     LATE = "late"
     """Like `BULK`, but the copy continues when the move is fenced, because an install entry needs these files."""
     AT_ONCE = "at once"
-    """No rate limit: writes are blocked until this last copy ends."""
+    """The copy has no rate limit, because writes are blocked until this last copy ends."""
 
 
 @dataclass(frozen=True, slots=True)

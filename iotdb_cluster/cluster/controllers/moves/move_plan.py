@@ -24,7 +24,9 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class MovePlan:
-    """Compares one paged offer with the files that are staged for its move, whichever source they came from.
+    """Decides which files of a source's paged offer must be fetched, given the files already staged for the move.
+
+    The staged files may have come from any source.
 
     With `is_local`, the offered files are on this node's disk. Linking them is cheaper than reading any period.
     """

@@ -181,7 +181,7 @@ class MovePlanner:
         return is_splitting or any(self._reachability.is_copying(node, now_ms) for node in targets)
 
     def _check_fence(self, move: Move, stage: Stage, now_ms: int) -> None:
-        """Abort a move whose fence is stuck, before its writers give up.
+        """Abort a move that has blocked writes for too long without progress, before the writers give up.
 
         An abort repeats the copy. So each attempt gets twice the time, and a move that needs a long fence still ends.
         """

@@ -5,7 +5,10 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.storage.slots.placement import Sizes
 
 _CHANGE_DIVISOR = 10
-"""A size is reported only when it has changed by a tenth. So a growing database needs few entries."""
+"""A size is reported only when it has changed by more than its old value divided by this number.
+
+So a growing database needs few log entries.
+"""
 
 _LEAST_CHANGE_BYTES = 4_096
 

@@ -30,7 +30,10 @@ ASK_TIMEOUT_MS = 500
 """The timeout for asking another member whether it has its copy. The request is repeated later."""
 
 SAME_SOURCE_MS = 1_000
-"""After a fence, ask only the source of the bulk for this long. It may not have applied the fence yet."""
+"""How long a member asks only the node that gave it the bulk, after the fence has stopped the writes.
+
+That node may not have applied the fence yet.
+"""
 
 COPY_BYTES_PER_MS = 64 * MIB // 1_000
 """The assumed speed of a copy from another node.
@@ -152,7 +155,7 @@ class SourceChooser:
         return next((node for node in members if self._is_me(node) and node not in progress.damaged_sources), None)
 
     def _is_patient(self, progress: CopyProgress, source: Node | None) -> bool:
-        """True while it is better to wait for the last files of this source than to copy all files from another one."""
+        """Return True while waiting for this source's last files is better than copying all files from another one."""
         now_ms = self._context.clock.now_ms()
         if progress.fenced_since_ms is None:
             progress.fenced_since_ms = now_ms

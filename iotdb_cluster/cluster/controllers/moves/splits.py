@@ -11,7 +11,10 @@ from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.storage.slots.moves import MoveRecord
 
 PAUSE_MAX_MS = 10_000
-"""A split still counts as running for so long after its last job. Flushes and fences of other moves interrupt it."""
+"""How long a split still counts as running after its last job.
+
+Flushes and the fences of other moves interrupt a split.
+"""
 
 
 class SplitState(Enum):

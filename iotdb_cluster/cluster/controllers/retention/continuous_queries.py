@@ -65,13 +65,13 @@ class RunResult(NamedTuple):
     warning: str = ""
     notes: RunNotes = RunNotes()
     deferred_from: int = NOTHING_DEFERRED
-    """From this time on, the run has left out the results of empty windows, which may not have ended."""
+    """The time from which the run has left out the results of empty windows, because they may not have ended yet."""
     trusted_until: int = ALL_TIMES.first
-    """The windows that begin before this time have ended. Points of the sources may confirm more than the clock."""
+    """The time before which all windows have certainly ended. The sources' points may confirm more than the clock."""
     refused: WaitingResults | None = None
     """The results of this run that were refused because of the limit on series."""
     has_found_room: bool = False
-    """True if the run has created a target for a device whose results were waiting."""
+    """True if the run has created a target series for a device whose results the limit on series had refused."""
 
 
 _NO_RUN = RunResult(0)
@@ -149,7 +149,9 @@ class ContinuousQueryController:
                     await self._report(member, path)
 
     async def _report(self, member: DataGroupMember, path: str) -> None:
-        """Report the changes of a database once they affect a due window. So most writes need no entry.
+        """Report a database's changed time ranges to the meta group, once they affect a window that is due.
+
+        So most writes need no log entry.
 
         The sender of a pipe collects the changes itself. While it is away, they are reported before they expire.
         """
@@ -223,7 +225,7 @@ class ContinuousQueryController:
         return step
 
     async def _record(self, query: ContinuousQuery, step: ContinuousQueryAdvanced) -> bool:
-        """Propose a step, unless it changes nothing. True after progress."""
+        """Propose a query's step to the meta log, unless it changes nothing. Return True if the query made progress."""
         has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
         has_news = step.error != query.error or step.deferred_from != query.deferred_from
         has_news |= step.waiting != query.waiting
@@ -312,7 +314,7 @@ class ContinuousQueryController:
         return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from, waiting)
 
     def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[MarkedSpan], int]:
-        """Find the deferred windows that have certainly ended by now. Returns them, and the start of the others."""
+        """Return the deferred windows that have certainly ended by now, and the start of those that stay deferred."""
         if query.deferred_from == NOTHING_DEFERRED:
             return [], NOTHING_DEFERRED
         precision = self._cluster.state.precision

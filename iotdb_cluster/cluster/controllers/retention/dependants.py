@@ -25,7 +25,7 @@ class Dependants(NamedTuple):
     senders: tuple[Pipe, ...]
     """The pipes that send the series themselves."""
     following_pipes: tuple[Pipe, ...]
-    """The senders, and the pipes that send the results of a follower."""
+    """The pipes that send the series, or the results of a query in `followers`."""
     receivers: tuple[IncomingPipe, ...]
     """The incoming pipes that write the series into this cluster."""
 

@@ -39,7 +39,7 @@ class _Hold(NamedTuple):
     rules: Sequence[str]
     """The held devices, as paths or patterns within the database."""
     needed_from: int
-    """If a point from this time on expires, a result is lost."""
+    """The earliest timestamp that the query needs. If a point from then on expires, a result is lost."""
     held_from: int
     """The time from which points are held. It may precede `needed_from`, to keep the readings that `increase` needs.
 
@@ -69,7 +69,7 @@ class ExpiryHolds:
 
     @property
     def is_held(self) -> bool:
-        """True if a query has yet to read points that have expired."""
+        """True if expired points must be kept, because a query has yet to read them."""
         return bool(self._holders(self._holds))
 
     @property
@@ -168,7 +168,7 @@ class ExpiryHolds:
         return WaitPause(self._now, min(length, max([0, *overdue])))
 
     def _holders(self, holds: Sequence[_Hold]) -> list[_Hold]:
-        """The holds on points that have expired."""
+        """Return the holds that keep points which have already expired by their TTL."""
         return [hold for hold in holds if hold.held_from <= _latest_of(hold.rules, self._by_ttl)]
 
     def _allowed(self, holds: Sequence[_Hold], max_wait: int | None) -> dict[str, int]:

@@ -73,7 +73,7 @@ class PendingWindows:
         return first_needed(query, schedule, schedule.window_at(query.waiting_from))
 
     def extra_hold(self, query: ContinuousQuery) -> int:
-        """For how long before `needed_from` the query holds the readings that `increase` bridges from.
+        """Return how long before `needed_from` the query keeps earlier readings, which `increase` needs across gaps.
 
         It does so only while it is far behind, as with its history. Otherwise a short TTL would never take effect.
         """

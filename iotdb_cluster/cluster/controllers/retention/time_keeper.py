@@ -1,4 +1,7 @@
-"""Records the base of the guarded time in the meta log (docs/internals/retention.md, "Guarded time")."""
+"""Keeps the *time base* in the meta log, against which clock jumps are measured.
+
+See docs/internals/retention.md, "Guarded time".
+"""
 
 import structlog
 

@@ -38,7 +38,10 @@ def read_manifests(disk: Disk) -> dict[str, Manifest]:
 
 
 def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> bool:
-    """True if a data group has files or names of format 1. Raises `StartRefused` if a name cannot be kept."""
+    """Return True if a data group has files or names of format 1.
+
+    Raises `StartRefused` if a name cannot be converted safely.
+    """
     found = False
     for group, log in logs.items():
         manifest = manifests.get(store_directory(NodeId(group)), Manifest())

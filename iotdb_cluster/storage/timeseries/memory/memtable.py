@@ -335,7 +335,7 @@ class MemoryTable:
         former_types: tuple[DataType, ...],
         deletions: tuple[Deletion, ...],
     ) -> SeriesMemory:
-        """The current state of a series."""
+        """Return a view of one series' points in this table as they are now."""
         rows = tuple(self.rows) if device in self._row_devices else ()
         return SeriesMemory(
             device, measurement, data_type, former_types, tuple(self.blocks), rows, deletions, self.clean

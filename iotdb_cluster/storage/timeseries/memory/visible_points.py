@@ -42,7 +42,7 @@ Each takes about 50 bytes.
 """
 
 CleanRows = tuple[DeviceRows, int]
-"""Rows, and the number of the last deletion that does not affect them."""
+"""Rows, and the number of the last deletion before them. Only later deletions affect them."""
 
 
 class _Points(NamedTuple):

@@ -36,7 +36,10 @@ FEW_RANGES = 128
 
 
 class Bounds(NamedTuple):
-    """Limits for the values of a column in some parts. A part that is neither unknown nor listed has no value."""
+    """The least and greatest values of a column in some parts (runs of one device's rows).
+
+    A part that is neither in `is_unknown` nor in `places` has no value in the column.
+    """
 
     is_unknown: Mask
     places: Positions
@@ -76,7 +79,7 @@ class Source(Protocol):
 
 
 class FileSource:
-    """A data file. Its chunks are row groups. Its index is loaded when it is first needed."""
+    """A data file as a source for readers. Its chunks are row groups, and its index is loaded on first use."""
 
     def __init__(self, access: FileAccess, file: DataFile) -> None:
         self.file = file
@@ -288,7 +291,7 @@ def between(parts: Positions, first: int | Times, last: int | Times) -> Position
 
 
 def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, Positions]:
-    """The positions of common devices in both sorted lists."""
+    """Return the positions in `own` and in `wanted` of the devices that both sorted lists have."""
     if own == wanted:
         every = np.arange(len(own))
         return every, every

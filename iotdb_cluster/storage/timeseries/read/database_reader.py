@@ -73,7 +73,7 @@ With very many devices, a batch therefore has fewer files.
 
 
 class Dependency(NamedTuple):
-    """A file or a deletion, with the times that it can affect. Equal ones have the same effect on each read."""
+    """A file or deletion on which a read depends, with its time range. Equal ones have the same effect on a read."""
 
     first: int
     last: int
@@ -106,7 +106,7 @@ class DatabaseReader:
         self._deletions = view.deletions
         self.lookup = deletion_lookup(self.devices, view.deletions)
         self._is_unread: Mask | None = None
-        """True for each measurement of `lookup` whose values the caller does not use. None if there is none."""
+        """A mask of the measurements of `lookup` whose values the caller does not use, or None if it uses all."""
         self._files: list[FileSource] = []
         """The files of the last table of parts."""
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
@@ -426,7 +426,7 @@ class DatabaseReader:
         return found
 
     def is_untouched(self, source: Source, parts: Positions) -> Mask:
-        """True for the parts of a source in which no point from `FIRST` to `LAST` may be deleted or replaced.
+        """Return a mask of a source's parts in which no point from `FIRST` to `LAST` can be deleted or replaced.
 
         Unlike `WHOLE`, it is also true for a part of which only some times are wanted.
         """
@@ -439,7 +439,7 @@ class DatabaseReader:
         return is_untouched
 
     def is_covered(self, parts: Positions) -> Mask:
-        """True for the parts between whose first and last time a newer source has rows."""
+        """Return a mask of the parts within whose time range a newer source has rows of the same device."""
         keys = part_keys(parts)
         return self._covered.searchsorted(keys) < self._covered.searchsorted(keys, "right")
 

@@ -30,7 +30,7 @@ class Hits(NamedTuple):
     """The pairs of a part (a device's run of rows) and a deletion that affects it, as parallel arrays."""
 
     places: Positions
-    """The position of the part."""
+    """For each pair, the position of its part in the table of parts."""
     since: Times
     until: Times
     measurements: Positions

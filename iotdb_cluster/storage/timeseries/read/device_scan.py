@@ -45,7 +45,7 @@ class DeviceScanner:
     check: Callable[[], None]
 
     def page(self, limits: PageLimits) -> DevicePage:
-        """The first rows of a scan without an aggregation."""
+        """Return the first page of rows of a scan that has no aggregation."""
         if self.scan.rows is RowChoice.NEWEST and not self.scan.condition:
             # The statistics of files have the last values, so this search decodes less than a page does.
             return fitting_page(self._newest_rows, limits)

@@ -22,7 +22,7 @@ class Extent:
     rows_in_memory: int = 0
 
     def with_more(self, other: "Extent") -> "Extent":
-        """The sum of both. A file in both counts once."""
+        """Return the sum of this extent and another one. A file that is in both counts once."""
         return Extent(
             self.files | other.files,
             self.rows_in_files + other.rows_in_files,

@@ -241,7 +241,10 @@ class LastPointSearch:
 
 
 def _last_row_counts(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:
-    """True for the parts whose last stored row is wanted, and neither deleted nor replaced. Earlier rows may be."""
+    """Return a mask of the parts whose last stored row is wanted, and neither deleted nor replaced.
+
+    Their earlier rows may be deleted or replaced.
+    """
     last_rows = parts.copy()
     last_rows[:, FIRST] = parts[:, LAST]
     is_stored_last: Mask = parts[:, LAST] == file.reader.index.parts.max_time[parts[:, NUMBER]]

@@ -37,7 +37,7 @@ class OrderedChunks:
             is_unordered[device[1:][(device[1:] == device[:-1]) & (begins[1:] <= ends[:-1])]] = True
         self._is_unordered = is_unordered
         self.unordered: Positions = np.flatnonzero(is_unordered)
-        """The devices whose parts do not follow each other. The pages leave them out."""
+        """The devices whose row ranges overlap or are out of order. `pages` leaves them out."""
 
     def pages(self, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
         """Yield pages of rows, each with the positions of its devices. Call this method only once.

@@ -22,7 +22,7 @@ def by_device(parts: Positions) -> tuple[Positions, Mask]:
 
 
 def overlaps_any(parts: Positions, others: Positions) -> Mask:
-    """True for each part whose times overlap those of one of the other parts of its device."""
+    """Return a mask of the `parts` whose time range overlaps that of a part of the same device in `others`."""
     if not len(others):
         return np.zeros(len(parts), np.bool_)
     both = np.concatenate((others, parts))

@@ -64,7 +64,7 @@ class TextsTooLong(Exception):
 
 
 class PageStrings:
-    """Counts the strings of a page with so many `cells` while they are found. A single row may have any size."""
+    """Adds up the size of a page's strings while they are read, to enforce its limit. A single row has no limit."""
 
     def __init__(self, limits: PageLimits, rows: int, cells: int) -> None:
         self._left_bytes = limits.text_bytes

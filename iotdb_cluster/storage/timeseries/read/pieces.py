@@ -21,7 +21,7 @@ from iotdb_cluster.types.spans import Span
 
 POINT_BYTES = 16
 TEXT_POINT_BYTES = 66
-"""The memory of a decoded point, without the content of a string."""
+"""The memory of a decoded point of a text series, without the content of its string."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,7 +66,7 @@ class RowFilter:
         """The columns that are tested."""
 
     def holds(self, columns: Mapping[ColumnKey, Column], row_count: int) -> Mask:
-        """True for each row that passes. A missing column has no values."""
+        """Return a mask of the rows that pass the condition. A missing column counts as having no values."""
         return reduce(and_, (_any_holds(tests, columns, row_count) for tests in self._terms))
 
     def passing_rows(self, reader: DatabaseReader, chunk: Chunk) -> Positions:

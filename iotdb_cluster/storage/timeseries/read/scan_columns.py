@@ -46,7 +46,7 @@ class ScanColumns:
 
     @cached_property
     def widths(self) -> Positions:
-        """For each device, the cells of a row in a page that ends with this device."""
+        """For each device, the width in cells of a page's rows if the page ends with this device."""
         added = np.zeros(len(self.kind_of), np.int64)
         known: set[ColumnKey] = set()
         firsts = [0] if len(self.chosen) == 1 else np.sort(np.unique(self.kind_of, return_index=True)[1]).tolist()

@@ -1,4 +1,4 @@
-"""Reads one series in order of time, each time once, in bounded memory."""
+"""Reads one series in order of time, with one point per timestamp, in bounded memory."""
 
 from collections.abc import Callable, Iterable, Iterator
 

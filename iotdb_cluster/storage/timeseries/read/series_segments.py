@@ -25,7 +25,7 @@ from iotdb_cluster.types.spans import Span
 from iotdb_cluster.types.widening import former_types
 
 Point = tuple[int, Value]
-"""Time and value."""
+"""A point of a series: its timestamp and its value."""
 
 _Source = tuple[int, Iterator[Segment]]
 """A time before which a file or a memory table has no point, and its segments in order of time."""

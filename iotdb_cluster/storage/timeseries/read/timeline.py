@@ -13,7 +13,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
 class FileBatch(NamedTuple):
-    """The times from `first` to `last`, and the files that may have wanted points then, oldest version first."""
+    """A time range, and the files that may have wanted points in it, with the oldest version first."""
 
     first: int
     last: int

@@ -27,7 +27,7 @@ class SimilarLeaves:
 
 
 class Branch:
-    """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
+    """An inner node of the schema tree, with devices below it. One thread changes it, under the store's lock."""
 
     __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series", "size_bytes")
 

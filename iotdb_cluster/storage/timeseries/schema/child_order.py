@@ -1,4 +1,4 @@
-"""Sorts the many children of a node into hash order with arrays, without a loop over their characters."""
+"""Sorts the children of a node into the order of a Java hash map, with arrays instead of a loop over characters."""
 
 from collections.abc import Iterable
 

@@ -32,7 +32,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 
 SCHEMA_PREFIX = "schema-"
 _REWRITE_BYTES = 4 * 1024 * 1024
-"""A file is rewritten when it exceeds twice its original size by more than this."""
+"""The slack of the schema file: it is rewritten when it exceeds twice its compact size by more than this."""
 
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
@@ -48,7 +48,10 @@ Change = Sequence[Any]
 
 @dataclass(frozen=True, slots=True)
 class SchemaMark:
-    """The valid part of the schema file. `compact_bytes` is its size when it was written as a whole."""
+    """The name, valid length and checksum of the schema file, as a manifest records them.
+
+    `compact_bytes` is the file's size when it was last written as a whole.
+    """
 
     name: str
     size: int
@@ -159,7 +162,10 @@ def _joined_by_device(pieces: Iterable[_CreatedSeries]) -> Iterator[tuple[int, s
 
 
 def apply_change(tree: SchemaTree, change: Any) -> None:
-    """Apply one line. An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`."""
+    """Apply one line of the schema file to the tree.
+
+    An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`.
+    """
     match change:
         case ["group", str(path)]:
             check_database(path)
@@ -260,7 +266,7 @@ def read_schema_file(disk: Disk, directory: str, mark: SchemaMark, *, uncached: 
 
 
 def decode_schema(data: bytes, path: str) -> SchemaTree:
-    """Apply all lines of a file. Raise `Corruption` for an invalid one."""
+    """Build the schema tree from the lines of a schema file. Raises `Corruption` for an invalid line."""
     tree = SchemaTree()
     offset = 0
     for line in data.splitlines(keepends=True):

@@ -45,7 +45,10 @@ class CheckedCells(NamedTuple):
 
 
 def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:
-    """The shape of rows with these measurements. Raise an error if a series does not exist."""
+    """Return the shape (columns and converters) of a device's rows with these measurements.
+
+    Raises an error if a series does not exist.
+    """
     keys: list[ColumnKey] = []
     for measurement in measurements:
         assert measurement is not None, "the caller has checked the names"
@@ -69,7 +72,7 @@ def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefus
 
 
 def checked_block(schema: SchemaTree, block: Block) -> CheckedLayout | CheckedCells:
-    """Compare a block with the schema. For any thread, without a lock."""
+    """Check whether each value of a block has a series of its type. Any thread may call this, without a lock."""
     if not isinstance(block.columns, CellList):
         return schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
     layout = layout_of(block.columns)

@@ -207,7 +207,7 @@ def _watched_names(measurements: Iterable[Measurement]) -> set[str]:
 
 @dataclass(slots=True)
 class _Removal:
-    """A deletion on its way through the tree, with the sums of what it has removed so far."""
+    """The state of a removal of series while it walks the tree, with the sums of what it has removed so far."""
 
     nodes: tuple[str, ...]
     buckets: Buckets | None
@@ -346,7 +346,7 @@ class SchemaTree:
         return missing
 
     def check_new_database(self, path: str) -> bool:
-        """True if the database must be created, False if it exists. Raise an error if it is not allowed."""
+        """Return True if the database must be created, or False if it exists. Raises an error if it is not allowed."""
         check_database(path)
         if path in self.databases:
             return False

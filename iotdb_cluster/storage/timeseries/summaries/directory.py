@@ -53,7 +53,7 @@ class SummaryDirectory:
         """The size of the last summary if it did not fit on the disk. No other is computed until that space is free."""
 
     def close(self) -> None:
-        """Change no file from now on, because the directory of the store will be removed."""
+        """Stop writing and removing files, because the directory of the store will be removed."""
         with self._disk_lock:
             self.is_closed = True
 

@@ -92,7 +92,7 @@ class SummaryContent:
 
 
 class Blocks(NamedTuple):
-    """For each block: its first series, its number of runs, and where its bytes begin and end."""
+    """The directory of a summary's blocks: each one's first series, number of runs, and range of bytes."""
 
     first_series: Positions
     run_counts: Positions
