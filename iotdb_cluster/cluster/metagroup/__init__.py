@@ -1,1 +1,1 @@
-"""The meta group: the nodes, databases, slots and accounts of the cluster."""
+"""The meta group: the Raft group of all nodes, whose state has the cluster's nodes, databases, slots and accounts."""

@@ -20,7 +20,10 @@ NAME_MIN_CHARACTERS = 4
 
 
 class AccountRefused(RequestError):
-    """The change does not fit the existing users and roles (code 400: IoTDB 0.10 has none for it)."""
+    """Raised if a change does not fit the existing users and roles.
+
+    Its code is 400, because IoTDB 0.10 has none for it.
+    """
 
 
 class Change(IntEnum):
@@ -39,7 +42,8 @@ class Change(IntEnum):
     REVOKE_ROLE = 11
     SET_MAIN_PASSWORD = 12
     RENEW_SECRET = 13
-    """Since format 5: a login replaces the secret in `other` by a stronger hash of the same password."""
+    """A login replaces the password hash in `other` by a stronger hash of the same password. It exists since format 5.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +64,7 @@ class AccountChange:
 
     @classmethod
     def decode(cls, body: bytes) -> "AccountChange":
-        """The counterpart of `encode`; raises `MalformedInput`."""
+        """Decode the body of an ACCOUNT entry. Raises `MalformedInput`."""
         reader = PayloadReader(body, "ACCOUNT")
         number = reader.i32()
         if number not in set(Change):
@@ -79,13 +83,15 @@ class Account:
     grants: tuple[Grant, ...] = ()
     roles: tuple[str, ...] = ()
     identity: bytes = b""
-    """Tells the user from a dropped one of the same name. Sessions, continuous queries and backups keep it.
+    """A value that distinguishes the user from a dropped one of the same name.
+
+    Sessions, continuous queries and backups keep it.
 
     It is the salt of the user's first password, so it is random, and no entry needs a field for it.
     """
 
     def with_secret(self, secret: str) -> "Account":
-        """The user after a change of the password."""
+        """Return a copy of the user with a new password hash."""
         # Nodes of format 4 take the salt for the identity. A hash of their form must have that effect here, too.
         identity = self.identity if has_parameters(secret) else salt_of(secret)
         return replace(self, secret=secret, identity=identity)
@@ -100,7 +106,9 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Accounts:
-    """All users and roles, sorted by name. `main_secret` is empty until the first password is entered."""
+    """All users and roles, sorted by name, and the main account's password hash, which is empty until it
+    is first set.
+    """
 
     users: tuple[Account, ...] = ()
     roles: tuple[Account, ...] = ()
@@ -112,7 +120,7 @@ class Accounts:
 
     @property
     def features(self) -> list[Feature]:
-        """What the format of a cluster must support before it stores these accounts."""
+        """The features that a cluster's format must support before it can store these accounts."""
         found = []
         if any(has_parameters(user.secret) for user in self.users) or has_parameters(self.main_secret):
             found.append(Feature.HASH_PARAMETERS)
@@ -124,7 +132,7 @@ class Accounts:
         return next((user for user in self.users if user.name == name), None)
 
     def has_user(self, name: str, identity: bytes) -> bool:
-        """False if the user with this identity was dropped, even if another one has the name now."""
+        """Return True if the user with this name and identity exists. A later user of the same name does not count."""
         user = self.user(name)
         return user is not None and user.identity == identity
 
@@ -194,7 +202,7 @@ class Accounts:
 
     @classmethod
     def decode(cls, data: bytes) -> "Accounts":
-        """The counterpart of `encode`; raises `MalformedInput`."""
+        """Decode the accounts that `encode` has written, in any format. Raises `MalformedInput`."""
         reader = PayloadReader(data, "accounts")
         users, roles = reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16)
         # Format 1 ends here.
@@ -207,7 +215,7 @@ class Accounts:
 
 
 class _ByName(dict[str, Account]):
-    """Users or roles. An unknown name raises `AccountRefused`."""
+    """Users or roles by name. Looking up an unknown name raises `AccountRefused`."""
 
     def __init__(self, what: str, accounts: tuple[Account, ...]) -> None:
         super().__init__({account.name: account for account in accounts})

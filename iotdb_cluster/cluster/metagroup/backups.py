@@ -15,7 +15,7 @@ from iotdb_cluster.types.paths import is_prefix
 
 
 class RestoreUnfinished(ChangeRunning):
-    """A restore has claimed the path of a new database. The request had no effect, and may succeed later."""
+    """Raised if a restore has claimed the path of a new database. The request had no effect, and may succeed later."""
 
 
 class BackupMade(NamedTuple):
@@ -23,7 +23,10 @@ class BackupMade(NamedTuple):
 
 
 class RestoreBegun(NamedTuple):
-    """`source` names the generation and the database whose points `path` gets, and after a `#` the attempt."""
+    """A log entry that reserves `path` for a database that is being restored.
+
+    `source` names the backup generation and the database from which the points come, and after a `#` the attempt.
+    """
 
     path: str
     source: str
@@ -57,7 +60,7 @@ def encode_step(step: BackupStep) -> bytes:
 
 
 def decode_step(body: bytes) -> BackupStep:
-    """Raises `MalformedInput`."""
+    """Decode the body of a BACKUP entry. Raises `MalformedInput`."""
     return read_all(_read_step, "BACKUP", body)
 
 
@@ -100,13 +103,16 @@ class Restore(NamedTuple):
 
     @property
     def origin(self) -> str:
-        """The source without the attempt. Another attempt with this origin may take over."""
+        """The restore's source without the attempt. Another attempt with the same origin may take over."""
         return self.source.partition("#")[0]
 
 
 @dataclass(frozen=True, slots=True)
 class Backups:
-    """`restores` is sorted. One that is done stays until its database is deleted, so that a repetition skips it."""
+    """The meta group's record of the last backup and of the restores, which are sorted by path.
+
+    A finished restore stays until its database is deleted, so that a repetition skips it.
+    """
 
     last_made_ms: int = 0
     restores: tuple[Restore, ...] = ()

@@ -44,7 +44,7 @@ from iotdb_cluster.types.plans import Plan
 
 
 class NewMembership(NamedTuple):
-    """Only the first one has a `bootstrap`."""
+    """A log entry that sets the members of the meta group. Only the first one in the log has a `bootstrap`."""
 
     membership: Membership
     bootstrap: Bootstrap | None
@@ -75,7 +75,7 @@ class NewTagKeys(NamedTuple):
 
 
 class DatabasePlan(NamedTuple):
-    """A plan, and the generation of its database if it names one."""
+    """A log entry with a plan for a database, and the generation of that database if the plan names one."""
 
     plan: Plan
     generations: Named
@@ -88,7 +88,7 @@ class DatabasePlan(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class FormatChange:
-    """The body of a FORMAT entry: `i32 format | str release | nodes`.
+    """A log entry that raises the cluster's format. Its body is `i32 format | str release | nodes`.
 
     `readers` are the nodes that have said that they read the format. `release` is the one of the proposing node.
     """
@@ -107,7 +107,7 @@ class FormatChange:
 
 @dataclass(frozen=True)
 class HistoryOrder:
-    """The body of a HISTORY_ORDER entry. It needs `Feature.TILES`."""
+    """The log entry of ORDER HISTORY, which asks the nodes to sort older files by series. It needs `Feature.TILES`."""
 
     is_wanted: Annotated[bool, 1]
 
@@ -140,14 +140,20 @@ MetaChange = (
 
 
 def format_needed(entry: Entry) -> int:
-    """The format of a directory that holds this entry. A FORMAT entry has the format that it begins."""
+    """Return the format that a data directory needs to hold this entry.
+
+    A FORMAT entry needs the format that it begins.
+    """
     # If it cannot be decoded, or is beyond this release, the node stops when it applies the entry.
     begun = int.from_bytes(entry.body[:4]) if entry.kind == EntryKind.FORMAT else 0
     return max(format_of([entry]), min(begun, NEWEST_FORMAT))
 
 
 def decode_change(kind: int, body: bytes) -> MetaChange | None:
-    """What an entry does to the state; None if it only concerns Raft. Raises `MalformedInput`."""
+    """Decode an entry into the change that it makes to the state, or None if only Raft needs it.
+
+    Raises `MalformedInput`.
+    """
     match kind:
         case EntryKind.EMPTY_CONTENT | EntryKind.TERM_START:
             return None

@@ -16,9 +16,9 @@ JOBS_MAX_COUNT = 2_000
 JOBS_OF_USER_MAX_COUNT = 250
 
 SILENT_INTERVALS = 3
-"""A job is silent after so many of its intervals without a report. One lost report is no reason for a warning."""
+"""The number of a job's intervals without a report after which it is silent. One lost report causes no warning."""
 DROPPING_MS = 3_600_000
-"""A job counts as dropping for so long after a drop. That is long enough for an alert to fire."""
+"""How long a job counts as dropping data after it last did so. That is long enough for an alert to fire."""
 
 
 class JobKey(NamedTuple):
@@ -28,7 +28,10 @@ class JobKey(NamedTuple):
 
 
 class JobReported(NamedTuple):
-    """`identity` tells the user from a dropped one of the same name. `at_ms` is the agreed time of the nodes."""
+    """A log entry with the status that a job has reported.
+
+    `identity` distinguishes the user from a dropped one of the same name. `at_ms` is the agreed time of the nodes.
+    """
 
     user: str
     identity: bytes
@@ -68,7 +71,7 @@ class Job:
         return self.reported_at_ms - incident.age_ms
 
     def troubles(self, now_ms: int) -> tuple[JobTrouble, ...]:
-        """What needs attention, the worst first."""
+        """Return the job's problems that need attention, the worst first."""
         status, found = self.status, []
         # A job may have died while the clock was years ahead. It must not seem alive for those years.
         is_overdue = abs(now_ms - self.reported_at_ms) > SILENT_INTERVALS * status.interval_ms
@@ -81,7 +84,10 @@ class Job:
         return tuple(found)
 
     def after(self, report: JobReported) -> "Job":
-        """A job forgets its incidents when it restarts. They stay here, so that a restart ends no warning."""
+        """Return the job after a new report. It keeps the earlier progress and incidents if the report has none.
+
+        A job forgets its incidents when it restarts, and a restart must not end a warning.
+        """
         passed_ms, old, new = max(0, report.at_ms - self.reported_at_ms), self.status, report.status
 
         def aged(incident: Incident | None) -> Incident | None:
@@ -99,12 +105,15 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Jobs:
-    """`jobs` are sorted by their keys. Those of a dropped user stay: they are missed like any other job."""
+    """The cluster's list of jobs, sorted by key.
+
+    The jobs of a dropped user stay, and count as silent like any other.
+    """
 
     jobs: tuple[Job, ...] = ()
 
     def after_report(self, report: JobReported) -> "Jobs":
-        """Raises `MetadataRefused` if the job is new, and there is no room for it."""
+        """Return the list with a job's report applied. Raises `MetadataRefused` if a new job would exceed a limit."""
         key = JobKey(report.status.kind, report.status.name, report.user)
         position = bisect_left(self.jobs, key, key=lambda job: job.key)
         is_known = position < len(self.jobs) and self.jobs[position].key == key

@@ -35,26 +35,29 @@ log = structlog.get_logger()
 
 
 class LeaderTooNew(ChangeRunning):
-    """The leader has not led long enough to know which nodes are alive. The request had no effect."""
+    """Raised if the leader has not led long enough to know which nodes are alive. The request had no effect."""
 
 
 class MetaListener(Protocol):
-    """Follows the meta log. Its methods are called in a turn."""
+    """The callbacks through which a node follows the meta log. They are called in a turn of the runtime."""
 
     def meta_changed(self, before: MetaState, after: MetaState, *, is_news: bool) -> None:
-        """An entry was applied, or a snapshot installed. `is_news` is false for entries from before the start."""
+        """Called after an entry was applied, or a snapshot installed.
+
+        `is_news` is false for a snapshot, and for the entries that the log already had when the node started.
+        """
 
     def remember_address(self, node: Node) -> None:
-        """An entry contains the address of a node. The entry may never be committed."""
+        """Called when a saved entry contains the address of a node. The entry may never be committed."""
 
     def require_format(self, number: int) -> None:
-        """Entries or a snapshot of this format are about to become durable."""
+        """Called before entries or a snapshot of this format become durable."""
 
     def meta_applied(self) -> None:
-        """All committed entries of this step are applied."""
+        """Called when all committed entries of this step are applied."""
 
     def propose_bootstrap(self) -> None:
-        """This node leads the meta group with an empty log, so it has to bootstrap the cluster."""
+        """Called when this node leads the meta group with an empty log, so that it has to bootstrap the cluster."""
 
 
 class MetaGroupMember(RaftMember):
@@ -72,7 +75,7 @@ class MetaGroupMember(RaftMember):
         self._file = file
         self._listener = listener
         self._old_index = raft.log.last_index
-        """The end of the log at the start. Applying the entries up to there is a replay."""
+        """The index at which the log ended when the node started. Applying the entries up to there is a replay."""
         self._heard_commit: LogIndex = 0
         self._leads_since_ms: int | None = None
         self._last_image: tuple[EntryId, bytes] | None = None
@@ -85,7 +88,7 @@ class MetaGroupMember(RaftMember):
         return 0 < self._heard_commit <= self.applied.index
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Tell the core first whether the data groups are too small to lose a node.
+        """Process Raft events, after telling the Raft core whether the data groups are too small to lose a node.
 
         With two replicas, the other one can refill a regressed node. With one, its writes are lost, so it must stop.
         """
@@ -150,7 +153,9 @@ class MetaGroupMember(RaftMember):
             self._listener.propose_bootstrap()
 
     def _checked_change(self, payload: Payload, change: MetaChange | None) -> Payload:
-        """Return the entry of a removal, a takeover or a number of replicas. Raises if too few nodes are alive."""
+        """Check that enough nodes are alive for a removal, a takeover or a new number of replicas, and return the
+        entry.
+        """
         now_ms = self.context.clock.now_ms()
         window_ms = self.context.settings.election_timeout_max_ms
         if not self.raft.is_leader or self.state.roster is None:
@@ -178,7 +183,7 @@ class MetaGroupMember(RaftMember):
         await self.wait_applied(index, deadline)
 
     def after_turn(self, now_ms: int) -> None:
-        """Compact a long log. It first saves a snapshot of the whole state, which is small."""
+        """Compact the log if it is long, after saving a snapshot of the whole state, which is small."""
         settings = self.context.settings
         if len(self.raft.log) <= settings.log_memory_entries or self.applied.index <= self.raft.log.snapshot.index:
             return
@@ -190,7 +195,7 @@ class MetaGroupMember(RaftMember):
         self._file.save(self.applied, self._image())
 
     def verify_snapshot(self) -> None:
-        """Raise `Corruption` if the file of the snapshot is damaged. For any thread."""
+        """Raise `Corruption` if the file of the snapshot is damaged. Any thread may call this."""
         self._file.verify()
 
     def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
@@ -225,7 +230,10 @@ class MetaGroupMember(RaftMember):
         self.context.runtime.after_sync(lambda: installed.resolve(None))
 
     def _image(self) -> bytes:
-        """The last one is kept, because the same snapshot compacts the log and is sent to new nodes."""
+        """Return the encoded snapshot of the applied state.
+
+        It is cached, because compaction and new nodes use the same one.
+        """
         if self._last_image is None or self._last_image[0] != self.applied:
             membership = self.raft.log.membership_at(self.applied.index)
             assert membership is not None, "a member that has applied an entry has a membership"
@@ -260,7 +268,7 @@ _OWN_KINDS = frozenset(
 
 
 def plan_of(payload: Payload) -> bytes:
-    """Wrap an entry about nodes or groups into a plan that other nodes can send to the leader."""
+    """Wrap an entry of the meta log into a plan, the form in which any node can send it to the leader."""
     return bytes((PlanKind.META_ENTRY, payload.kind)) + payload.body
 
 

@@ -21,12 +21,13 @@ PRIVILEGES = (
 
 ALL = "ALL"
 BACKUP = "BACKUP"
-"""Allows `backup` and `publish`. A backup holds all points and password hashes, so ALL does not include it."""
+"""The privilege for `backup` and `publish`. A backup holds all points and password hashes, so ALL does not include it.
+"""
 
 READ_SCHEMA = "READ_SCHEMA"
 DELETE_POINTS = "DELETE_POINTS"
 SET_TTL = "SET_TTL"
-"""Like `DELETE_POINTS`, this right cannot be granted by itself."""
+"""The right to set and remove TTLs. Like `DELETE_POINTS`, it cannot be granted by itself."""
 
 _OF_USERS = ("CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER")
 _OF_ROLES = ("CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE")
@@ -49,7 +50,7 @@ CURRENT_PRIVILEGES: dict[str, tuple[str, ...]] = {
 """The privileges of the current dialect, each with its own rights."""
 
 GRANT_OPTIONS = {privilege: f"GRANT_{privilege}" for privilege in CURRENT_PRIVILEGES}
-"""WITH GRANT OPTION: for each privilege of the current dialect, the privilege to grant and revoke it."""
+"""For each privilege of the current dialect, the privilege to grant and revoke it, which WITH GRANT OPTION gives."""
 
 ALL_PRIVILEGES = (*PRIVILEGES, *CURRENT_PRIVILEGES, *GRANT_OPTIONS.values(), BACKUP)
 
@@ -64,7 +65,7 @@ _IMPLIED = {
     "DELETE_TIMESERIES": (READ_SCHEMA, DELETE_POINTS),
     "SET_STORAGE_GROUP": (READ_SCHEMA, SET_TTL),
 }
-"""By privilege or right."""
+"""The additional rights that each privilege or right implies."""
 
 Grant = tuple[str, str]
 """A path and a privilege, as GRANT has written them."""

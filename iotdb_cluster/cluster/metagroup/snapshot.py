@@ -73,7 +73,7 @@ _POSITION = struct.Struct(">qq")
 
 @dataclass(frozen=True, slots=True)
 class MetaImage:
-    """The state after the entry `last`."""
+    """The content of a snapshot: the meta group's members and state after the entry `last`."""
 
     last: EntryId
     membership: Membership
@@ -81,7 +81,7 @@ class MetaImage:
 
 
 def encode_image(image: MetaImage) -> bytes:
-    """Encode the mirrored snapshot with the databases, then position, membership and state."""
+    """Encode a snapshot: first IoTDB 0.10's layout with the databases, then our log position, membership and state."""
     extension = (
         _POSITION.pack(image.last.term, image.last.index) + image.membership.encode() + encode_state(image.state)
     )
@@ -89,7 +89,7 @@ def encode_image(image: MetaImage) -> bytes:
 
 
 def decode_image(data: bytes) -> MetaImage:
-    """Raises `MalformedInput`, also for a snapshot with the mirrored bytes only."""
+    """Decode a snapshot of the meta group. Raises `MalformedInput`, also if it has only the part of IoTDB 0.10."""
     extension = decode_meta_snapshot(data).extension
     if len(extension) < _POSITION.size:
         raise MalformedInput("a meta snapshot without position and membership can't be installed")
@@ -140,7 +140,7 @@ def encode_state(state: MetaState) -> bytes:
 
 
 def decode_state(data: bytes) -> MetaState:
-    """Raises `MalformedInput`."""
+    """Decode the state that `encode_state` has written. Raises `MalformedInput`."""
     reader = PayloadReader(data, "meta snapshot")
     version = reader.i32()
     if version != SNAPSHOT_VERSION:

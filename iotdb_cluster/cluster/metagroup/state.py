@@ -106,12 +106,12 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGr
 from iotdb_cluster.types.precision import Precision
 
 Outcome = RequestError | None
-"""None if the entry was applied, else the error that every replica reports."""
+"""The result of applying an entry: None for a success, or else the error that every replica reports."""
 
 
 @dataclass(frozen=True)
 class MetaState:
-    """Everything that the meta log says up to `applied`.
+    """The cluster's metadata as an immutable value: everything that the meta log says up to the index `applied`.
 
     `bootstrap` and `roster` are None until the cluster is bootstrapped. `roster` has the nodes and groups, `databases`
     are sorted. `starts` has the last known start of each node.
@@ -137,17 +137,18 @@ class MetaState:
     zones: Zones = field(default_factory=Zones)
     successions: Successions = field(default_factory=Successions)
     replacements: tuple[Replacement, ...] = ()
-    """The automatic replacement that nobody has confirmed yet, if there is one."""
+    """The automatic replacement of a node that nobody has confirmed yet, if there is one."""
     orders_earlier_history: bool = False
-    """True after ORDER HISTORY. The nodes then also order the files from before format 10."""
+    """True after ORDER HISTORY. The nodes then also sort the files from before format 10 by series."""
     time_base: TimeBase | None = None
     format: int = FORMAT_2
-    """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
+    """The cluster's format, which all nodes can read. Files, entries and calls of a later format must not be used yet.
+    """
     applied: LogIndex = 0
 
     @property
     def is_bootstrapped(self) -> bool:
-        """False while the node is blind: it knows no cluster."""
+        """True once the state has the cluster's first entry. Until then the node is *blind*: it knows no cluster."""
         return self.bootstrap is not None
 
     @property
@@ -168,12 +169,12 @@ class MetaState:
 
     @property
     def cluster_id(self) -> bytes:
-        """16 random bytes; empty before the bootstrap."""
+        """The cluster's id: 16 random bytes, or empty before the bootstrap."""
         return self.bootstrap.cluster_id if self.bootstrap else b""
 
     @property
     def precision(self) -> Precision:
-        """The unit of all times of points."""
+        """The unit of the timestamps of all points."""
         return self.bootstrap.precision if self.bootstrap else Precision.MS
 
     @property
@@ -186,7 +187,9 @@ class MetaState:
 
     @cached_property
     def splits(self) -> dict[GroupId, dict[str, BucketSplit]]:
-        """How each data group must divide its files for the planned moves."""
+        """How each data group must split the files of each database, so that the buckets that will move
+        have their own.
+        """
         return self.placement.splits(self.table, self.moves) if self.table and self.placement.limits else {}
 
     @property
@@ -244,7 +247,9 @@ class MetaState:
         return generation
 
     def is_unknown(self, held: Dropped) -> bool:
-        """True if this state has a database neither as living, nor as being purged, nor as unknown already."""
+        """Return True if a database that a data group holds is not in this state: not existing, being purged or listed
+        as unknown.
+        """
         is_recorded = held in self.generations.purges or held in self.unknown_databases.found
         return not is_recorded and self.generation_of(held.database) != held.generation
 
@@ -261,7 +266,7 @@ class MetaState:
         return self.databases[first:last]
 
     def is_read(self, database: str) -> bool:
-        """True if the expiry of a database must wait for a continuous query or a pipe."""
+        """Return True if a continuous query or a pipe reads the database, so that its expiry must wait for them."""
         return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
 
     def is_watched(self, database: str) -> bool:
@@ -270,14 +275,19 @@ class MetaState:
         return is_of_query or bool(self.pipes.readers_of(database))
 
     def knows_loss(self, database: str, loss: FileLoss) -> bool:
-        """False while pipes or continuous queries have yet to hear of a lost file, by a `SourceDamaged` entry."""
+        """Return True if a `SourceDamaged` entry has already told the pipes and continuous queries of
+        this lost file.
+        """
         if (database, loss.id) not in self.pipes.known_losses:
             return False
         has_ranges = supports(self.format, Feature.INCOMPLETE_RANGES)
         return not has_ranges or self.continuous_queries.has_record(database, loss.id)
 
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
-        """The group of some devices of a database, whether it is spread or not."""
+        """Return the data group that owns a bucket of a database.
+
+        If the database is not spread, that is its only group.
+        """
         assert self.table is not None, "only a bootstrapped cluster has databases"
         slots = self.slot_map.slots_of(database)
         return GroupId(self.table.header_of(slots[bucket % len(slots)]))
@@ -480,7 +490,9 @@ class MetaState:
         return after
 
     def _with_pipes(self, pipes: Pipes) -> "MetaState":
-        """A pipe that is gone takes the jobs of its senders with it. Otherwise these would be missed for ever."""
+        """Return the state with these pipes, and without the jobs of those that are gone, which would stay silent for
+        ever.
+        """
         if len(pipes) >= len(self.pipes):
             return replace(self, pipes=pipes)
         gone = [job.key for job in self.jobs.jobs if job.key.kind == PIPE_JOB and not pipes.has(job.key.name)]
@@ -507,7 +519,10 @@ class MetaState:
         return replace(self, roster=after, moves=moves, placement=placement, moved_buckets=moved)
 
     def _check_progress(self, progress: Progress) -> None:
-        """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
+        """Raise `ChangeRunning` if a move cannot count as copied yet, because of a purge.
+
+        Its target repeats the report.
+        """
         record = self.moves.record(progress.move)
         if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.slot_map):
             raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
@@ -537,7 +552,9 @@ class MetaState:
         return replace(self._with_generation(step.path, index), backups=self.backups.with_restore(step.path, restore))
 
     def _after_restore_done(self, step: RestoreDone) -> "MetaState":
-        """The database becomes visible, with its time to live and its tag keys."""
+        """Return the state after a restore has finished: the database becomes visible, with its TTL and
+        its tag keys.
+        """
         restore = self.backups.restore_of(step.path)
         if restore is None or restore.source != step.source:
             raise MetadataRefused(f"{step.path} was dropped while it was restored, or another restore has taken over")
@@ -562,7 +579,7 @@ class MetaState:
 
     @property
     def _moving(self) -> str | None:
-        """The first slot move that is not over, in words."""
+        """A message about the first slot move that is not over, or None if there is none."""
         return f"move {self.moves.records[0].move.number} of slots is not over" if self.moves.records else None
 
     def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
@@ -612,7 +629,10 @@ class MetaState:
         )
 
     def _after_drop(self, dropped: Dropped) -> "MetaState":
-        """The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes."""
+        """Return the state after DROP DATABASE, with a purge recorded for the data groups from format 5 on.
+
+        The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes.
+        """
         if dropped in self.generations.purges:
             return self
         if dropped in self.unknown_databases.found:
@@ -650,7 +670,10 @@ class MetaState:
 
     @cached_property
     def ttl_rules(self) -> dict[str, int]:
-        """The times to live by device or pattern. A database is among both."""
+        """The TTLs in milliseconds by device or pattern.
+
+        That of a database appears under both its path and its pattern.
+        """
         return self.ttls.by_rule(self.databases)
 
     @property
@@ -669,7 +692,7 @@ class MetaState:
         return blake2b(b"".join(map(blob, parts)), digest_size=16).digest()
 
     def require(self, feature: Feature) -> None:
-        """Raises `Unsupported` while the format of the cluster lacks this feature."""
+        """Raise `Unsupported` if the format of the cluster does not have this feature yet."""
         if not supports(self.format, feature):
             release = FIRST_RELEASES[feature.first_format]
             raise Unsupported(
@@ -704,7 +727,7 @@ class MetaState:
         return None if dropped is None else PurgeUnfinished(self.unfinished_purge(dropped))
 
     def unfinished_purge(self, dropped: Dropped) -> str:
-        """What a recorded purge waits for, in words."""
+        """Return a message that names the data groups which have yet to delete a dropped database."""
         assert self.table is not None, "only a bootstrapped cluster has databases"
         groups = ", ".join(f"data group {group}" for group in self.generations.awaited_groups(dropped, self.table))
         return (

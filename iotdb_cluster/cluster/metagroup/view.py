@@ -17,29 +17,32 @@ _BLIND = MetaState()
 
 
 class ClusterView:
-    """Thread-safe. `member` is None until the seed nodes have found each other."""
+    """This node's view of the cluster: the meta group's state as far as it is applied here. Any thread may use it.
+
+    `member` is None until the seed nodes have found each other.
+    """
 
     def __init__(self) -> None:
         self.member: MetaGroupMember | None = None
         self.news = ChangeSignal()
-        """Tells when `state` has changed."""
+        """A signal that fires when `state` has changed."""
         self.unstored_time_base: KnownBase | None = None
-        """It stands in for the base of the meta log during an upgrade."""
+        """The time base that expiry uses during an upgrade, while the meta log cannot store one yet."""
 
     @property
     def state(self) -> MetaState:
-        """The applied state of the meta group; an empty one while the node is blind."""
+        """The applied state of the meta group. It is empty while the node knows no cluster."""
         return _BLIND if self.member is None else self.member.state
 
     @property
     def time_base(self) -> KnownBase | None:
-        """The base of the guarded time."""
+        """The last record of the clock and of how far it is trusted, from which the time for expiry is computed."""
         if self.member is None or self.member.state.time_base is None:
             return self.unstored_time_base
         return self.member.time_base
 
     def ready_state(self) -> MetaState:
-        """The applied state; raises `NotReady` while the node is blind."""
+        """Return the applied state of the meta group. Raises `NotReady` while the node knows no cluster."""
         state = self.state
         if state.table is None:
             raise NotReady("this node does not know the partition table yet; ask again, or ask another node")
@@ -66,12 +69,12 @@ class ClusterView:
         return None if database is None else self.ready_table().region_of(database, device).group
 
     def is_spread(self, path: str) -> bool:
-        """True if a path lies in a spread database."""
+        """Return True if a path lies in a database that is spread (sharded) over data groups."""
         state = self.state
         return state.slot_map.is_spread(state.database_of(path) or "")
 
     def group_of_database(self, database: str) -> GroupId:
-        """The data group that owns the slot of a name. A spread database is not there."""
+        """Return the data group that owns the slot of a database's name. A spread database has other slots instead."""
         return GroupId(self.ready_table().header_of(slot_of(database)))
 
     def members_of(self, group: GroupId) -> Sequence[Node]:
@@ -95,7 +98,9 @@ class ClusterView:
             raise PathExists(f"{path} is there already, as a database or above one")
 
     async def catch_up(self, deadline: Deadline) -> None:
-        """Wait until `state` has everything that was acknowledged before this call; returns at once while blind.
+        """Wait until `state` has everything that was acknowledged before this call.
+
+        A node without a member does not wait.
 
         Raises `NoLeader` on a timeout. It is a read, so it never has an effect.
         """

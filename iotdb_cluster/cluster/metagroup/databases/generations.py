@@ -1,5 +1,8 @@
 """The generations of databases in the meta log, and the purges of dropped ones: PURGE entries and their state.
 
+A *generation* is the number that distinguishes a database from earlier ones with the same path. A *purge* is the
+deletion of a dropped database's data in its data groups.
+
 A DROP ends a generation and records a purge. The data groups that own slots of the database delete their parts, and
 report that. The record goes when all of them have. Until then the path cannot be created again, and its slots stay
 where they are. So no group ever has to keep two generations of a path apart.
@@ -24,13 +27,16 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 
 
 class Dropped(NamedTuple):
-    """One generation of a database. It is dropped only once, so it names its purge."""
+    """One generation of a database, by path and number. It is dropped only once, so this also identifies its purge."""
 
     database: str
     generation: Generation
 
     def plan(self) -> bytes:
-        """In the meta log this plan is the DROP, and in the log of a data group it is the purge."""
+        """Encode the plan that deletes this generation.
+
+        In the meta log it is the DROP, and in a data group's log the purge.
+        """
         return of_generations(named([self.generation]), encode_plan(DeleteStorageGroupPlan(self.database)))
 
     def encode(self) -> bytes:
@@ -42,7 +48,7 @@ class Dropped(NamedTuple):
 
 
 class Purged(NamedTuple):
-    """The body of a PURGE entry: a data group has applied these purges."""
+    """The body of a PURGE entry, in which a data group reports that it has deleted these dropped databases."""
 
     group: GroupId
     dropped: tuple[Dropped, ...]
@@ -58,7 +64,7 @@ class Purged(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Generations:
     living: Mapping[str, Generation] = field(default_factory=dict)
-    """The databases and unfinished restores, without those of `OLD_GENERATION`."""
+    """The generation of each database and unfinished restore. Those of `OLD_GENERATION` are left out."""
     purges: Mapping[Dropped, frozenset[GroupId]] = field(default_factory=dict)
     """The purges that are not finished, each with the groups that have reported it."""
 
@@ -72,7 +78,10 @@ class Generations:
         return replace(self, purges={**self.purges, dropped: frozenset()})
 
     def after_report(self, report: Purged, table: PartitionTable) -> "Generations":
-        """A late or repeated report has no effect."""
+        """Return the state after a group has reported purges.
+
+        A purge ends when all its groups have; repeats have no effect.
+        """
         purges = dict(self.purges)
         for dropped in report.dropped:
             if dropped in purges:
@@ -91,7 +100,7 @@ class Generations:
         return [group for group, _ in table.regions_of(dropped.database) if group not in self.purges[dropped]]
 
     def due_purges(self, names: SlotMap, moves: MoveBook) -> list[Dropped]:
-        """The purges that the groups may enter now.
+        """Return the purges that the data groups may carry out now.
 
         A move that is copied may bring the points from before a purge to a group that has reported it already. So the
         purge waits until that move is over, which takes only a moment.

@@ -1,4 +1,4 @@
-"""SPREAD entries of the meta log, their effect, and their part of a snapshot."""
+"""The SPREAD entries of the meta log, which shard databases and place their slots, and their part of a snapshot."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -18,11 +18,14 @@ from iotdb_cluster.types.identity import NodeId, Slot
 from iotdb_cluster.types.paths import ROOT
 
 SPREAD_MAX_COUNT = 1_000
-"""The most paths that were ever spread. Each keeps its slots in the table."""
+"""The limit on the number of database paths that were ever spread. Each keeps its slots in the partition table."""
 
 
 class Spread(NamedTuple):
-    """Spread a database over at most `limit` groups. With `is_for_new`, only if it can still be created."""
+    """A log entry that spreads (shards) a database over at most `limit` data groups.
+
+    With `is_for_new`, it has an effect only if the database can still be created.
+    """
 
     database: str
     limit: int
@@ -30,7 +33,7 @@ class Spread(NamedTuple):
 
 
 class SizeReport(NamedTuple):
-    """The sizes of the slots that one group serves."""
+    """A log entry with the sizes of the slots that one data group serves."""
 
     sizes: Sizes
 
@@ -44,7 +47,10 @@ PlacementStep = Spread | SizeReport | PlacementPlan
 
 
 def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -> tuple[PartitionTable, Placement]:
-    """A new database begins on all of its groups. An existing one begins where it is, and waits for a plan."""
+    """Return the partition table and the placement after a `Spread` entry.
+
+    A new database begins on all of its groups. An existing one begins where it is, and waits for a plan.
+    """
     database, table, home = step.database, roster.table, slot_of(step.database)
     if not AUTO_GROUPS <= step.limit <= BUCKETS:
         raise MetadataRefused(f"a database can be spread over 1 to {BUCKETS} data groups, not over {step.limit}")
@@ -64,7 +70,7 @@ def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -
 
 
 def placement_payload(step: PlacementStep) -> Payload:
-    """A number for the step, then its fields."""
+    """Encode a placement step as a SPREAD entry: a number for the kind of step, then its fields."""
     match step:
         case Spread(database, limit, is_for_new):
             body = b"\1" + text(database) + i32(limit) + bytes((is_for_new,))
@@ -94,7 +100,7 @@ def encode_placement(names: SlotMap, placement: Placement) -> bytes:
 
 
 def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[PartitionTable, Placement]:
-    """The table comes back with the names of its spread databases."""
+    """Read the placement from a snapshot. Return it with the partition table, which gets its spread databases back."""
     limits = dict(reader.each(lambda: (reader.text(), reader.i32()), 8))
     sizes, wanted, due = _read_sizes(reader), _read_owners(reader), frozenset(reader.each(reader.text, 4))
     names, slots = SlotMap(tuple(limits)), range(len(table.owners))

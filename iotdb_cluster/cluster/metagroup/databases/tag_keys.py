@@ -48,7 +48,10 @@ class KeysRecord:
 
 @dataclass(frozen=True)
 class TagKeyChanges:
-    """The body of a TAG_KEY_CHANGES entry. It needs `Feature.TAG_KEY_CHANGES`."""
+    """The body of a TAG_KEY_CHANGES entry, which adds and removes lists of tag keys.
+
+    It needs `Feature.TAG_KEY_CHANGES`.
+    """
 
     claimed: Annotated[tuple[KeysRecord, ...], 1] = ()
     freed: Annotated[tuple[KeysRecord, ...], 2] = ()
@@ -86,7 +89,7 @@ class TagKeys:
         return TagKeys(tuple(entries))
 
     def added_to(self, earlier: "TagKeys", claims: Sequence[PathKeys]) -> list[PathKeys] | None:
-        """The claims that have taken effect since `earlier`. None if anything else has changed."""
+        """Return the claims that have taken effect since `earlier`, or None if anything else has changed too."""
         added = [claim for claim in dict.fromkeys(claims) if claim in self._between(claim[0], claim[0] + "\0")]
         return added if earlier.after_claims(added) == self else None
 
@@ -96,11 +99,11 @@ class TagKeys:
         return left.after_claims((record.path, record.keys) for record in changes.claimed)
 
     def has(self, path: str, count: int) -> bool:
-        """True if a path has a set of so many keys."""
+        """Return True if a path has a list of exactly `count` tag keys."""
         return any(len(keys) == count for _, keys in self._between(path, path + "\0"))
 
     def below(self, path: str) -> tuple[PathKeys, ...]:
-        """The entries with keys of a path and of all paths below it."""
+        """Return the entries of a path and of all paths below it, except those without keys."""
         # "/" is the character after ".".
         entries = (*self._between(path, path + "\0"), *self._between(f"{path}.", f"{path}/"))
         return tuple(entry for entry in entries if entry[1])
@@ -115,12 +118,12 @@ class TagKeys:
 
     @cached_property
     def owners(self) -> Mapping[tuple[str, int], tuple[str, ...]]:
-        """The keys by their path and their number."""
+        """Each list of tag keys, by its path and its length."""
         return {(path, len(keys)): keys for path, keys in self.entries}
 
     @cached_property
     def version(self) -> int:
-        """A positive number that differs for other keys, and is the same on all nodes."""
+        """A positive hash of all tag keys. It changes when they do, and is the same on all nodes."""
         return int.from_bytes(blake2b(self.encode(), digest_size=7).digest()) + 1
 
     def with_tags(self, schema: TimeseriesSchema) -> TimeseriesSchema:
@@ -178,13 +181,13 @@ class TagKeys:
 
     @classmethod
     def decode(cls, data: bytes) -> "TagKeys":
-        """Raises `MalformedInput`."""
+        """Decode the tag keys from a snapshot. Raises `MalformedInput`."""
         return cls(read_all(lambda reader: reader.each(lambda: read_path_keys(reader), 8), "tag keys", data))
 
 
 @dataclass(frozen=True, order=True)
 class KeyConflict:
-    """The same levels below a path stand for different tags at the source and at the target of a copy."""
+    """A path whose levels stand for different tag keys at the source and at the target of a copy."""
 
     path: str
     source_keys: tuple[str, ...]

@@ -1,4 +1,9 @@
-"""The time that expiry trusts, and the jumps that it ignores (docs/internals/retention.md, "Guarded time").
+"""Computes the time that expiry trusts, despite jumps of the clock (docs/internals/retention.md, "Guarded time").
+
+Expiry deletes points for good, so a clock that is suddenly years ahead must not empty the database. The meta leader
+therefore records the clock regularly as a `TimeBase`. Whatever the clock gains beyond the cluster's *running time* is a
+*jump*. Expiry ignores a jump for a day of running time, and then catches up with it gradually. For example, after a
+jump of 10 days it stays 10 days behind for a day, and needs another day to catch up.
 
 A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a
 time asleep. So all of them count as a jump.
@@ -15,29 +20,29 @@ from iotdb_cluster.types.precision import FIRST_SET_TIME_S
 DAY_MS = 86_400_000
 
 RECORD_INTERVAL_MS = 60_000
-"""The meta leader records the base so often. A power cut loses at most so much running time."""
+"""How often the meta leader records the time base. A power cut loses at most this much running time."""
 TOLERANCE_MS = 2 * RECORD_INTERVAL_MS
-"""A shorter step is no jump. It covers drift, a quick restart, and the running time that was not recorded."""
+"""The largest step of the clock that is not a jump. It covers drift, a quick restart, and unrecorded running time."""
 IGNORED_FOR_MS = DAY_MS
-"""Expiry ignores a jump for so much running time."""
+"""The running time for which expiry ignores a jump completely."""
 CATCH_UP_RATE = 10
-"""After that, a jump shrinks by so many hours in each hour of running time.
+"""The hours by which a jump shrinks in each hour of running time, once expiry no longer ignores it.
 
 Each jump shrinks by itself. So a station keeps up even if it is off for far longer than it runs.
 """
 JUMPS_MAX_COUNT = 256
 
 USUAL_STEP_BACK_MS = DAY_MS
-"""A corrected time zone sets the clock back by less."""
+"""The largest step back of the clock that counts as usual. A corrected time zone sets the clock back by less."""
 USUAL_JUMP_MS = 7 * DAY_MS
-"""A machine that sleeps or is off for nights and long weekends misses less. To a node, both look like a jump."""
+"""The longest jump that counts as usual. A machine that sleeps or is off for nights and long weekends misses less."""
 
 
 class Jump(NamedTuple):
-    """The clock has advanced by more than the running time."""
+    """A step by which the clock has advanced beyond the cluster's running time."""
 
     length_ms: int
-    """The part that expiry has not caught up with."""
+    """The part of the jump that expiry has not caught up with."""
     age_ms: int = 0
     """The running time since the jump."""
 
@@ -58,18 +63,21 @@ class Jump(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TimeBase:
-    """A reading of the agreed time, and how much of it is trusted. It is also the body of a TIME_BASE entry.
+    """A reading of the cluster's clock, and how much of it expiry trusts. It is also the body of a TIME_BASE entry.
 
     Unless the clock is behind, `trusted_ms` and the lengths of the jumps add up to `clock_ms`.
     """
 
     clock_ms: int
     trusted_ms: int
-    """Only ACCEPT CLOCK lowers it. Otherwise the return of a clock from 1970 would be a jump of decades."""
+    """The time that expiry trusts.
+
+    Only ACCEPT CLOCK lowers it, or a clock's return from 1970 would be a jump of decades.
+    """
     jumps: tuple[Jump, ...] = ()
-    """The oldest comes first."""
+    """The jumps that expiry has not caught up with, oldest first."""
     number: int = 0
-    """It counts the records in the meta log, so that a late or repeated entry has no effect."""
+    """The sequence number of this record in the meta log, so that a late or repeated entry has no effect."""
 
     @classmethod
     def trusting(cls, clock_ms: int) -> "TimeBase":
@@ -77,7 +85,10 @@ class TimeBase:
 
     @property
     def guarded_ms(self) -> int:
-        """The time of expiry. It is never ahead of the clock, so a wrong base cannot refuse current writes."""
+        """The time by which points expire.
+
+        It is never ahead of the clock, so a wrong base cannot refuse current writes.
+        """
         return min(self.clock_ms, self.trusted_ms)
 
     @property
@@ -100,16 +111,16 @@ class TimeBase:
 
     @property
     def is_in_doubt(self) -> bool:
-        """True if the clock is far behind, or if an unusual jump has not lasted a day yet."""
+        """True if the clock is far behind, or if an unusual jump is less than a day of running time old."""
         return self.is_far_behind or any(jump.ignored_for_ms for jump in self.unusual_jumps)
 
     @property
     def has_new_jump_of_days(self) -> bool:
-        """True if a jump of more than a day has not lasted a day yet."""
+        """True if there is a jump of more than a day that is less than a day of running time old."""
         return self.ahead_ms > 0 and any(jump.length_ms > DAY_MS and jump.ignored_for_ms for jump in self.jumps)
 
     def after(self, running_ms: int, clock_ms: int) -> "TimeBase":
-        """The base for a new reading of the clock, after so much more running time."""
+        """Return the time base for a new reading of the clock, which was taken after `running_ms` more running time."""
         if clock_ms < self.trusted_ms - TOLERANCE_MS:
             # The jumps stay. Otherwise a board that boots in 1970 each morning would never let one last a day.
             return replace(self, clock_ms=clock_ms)
@@ -148,7 +159,10 @@ class TimeBase:
 
 
 class KnownBase(NamedTuple):
-    """A base, and the monotonic time at which this node has learned of it. The time since then is running time."""
+    """A time base, and the monotonic time at which this node learned of it.
+
+    The time since then counts as running time.
+    """
 
     base: TimeBase
     known_at_ms: int
@@ -162,7 +176,10 @@ def _number_after(stored: TimeBase | None) -> int:
 
 
 def _bounded(jumps: list[Jump]) -> list[Jump]:
-    """If there is one too many, join the two shortest neighbours. Both then wait as long as the newer one."""
+    """Limit the number of jumps, by joining the two shortest neighbours.
+
+    The joined jump has the age of the newer one.
+    """
     if len(jumps) <= JUMPS_MAX_COUNT:
         return jumps
     at = min(range(len(jumps) - 1), key=lambda at: jumps[at].length_ms + jumps[at + 1].length_ms)
@@ -171,7 +188,7 @@ def _bounded(jumps: list[Jump]) -> list[Jump]:
 
 
 def _encode_jump(jump: Jump) -> bytes:
-    """The flag at the end makes release 0.6.0 judge the jump by `USUAL_JUMP_MS`, too."""
+    """Encode a jump. The flag at the end makes release 0.6.0 judge it by `USUAL_JUMP_MS`, too."""
     return i64(jump.length_ms) + i64(jump.age_ms) + bytes((True,))
 
 

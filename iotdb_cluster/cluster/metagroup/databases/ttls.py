@@ -11,10 +11,11 @@ from iotdb_cluster.types.patterns import BELOW
 
 @dataclass(frozen=True, slots=True)
 class Ttls:
-    """The rules as users have set them. The value is false while there are none."""
+    """The TTL rules as users have set them. The object is falsy while there are none."""
 
     entries: tuple[tuple[str, int], ...] = ()
-    """Paths with their times in milliseconds, sorted: of databases, and since format 4 of devices and patterns."""
+    """Paths with their TTL in milliseconds, sorted. They are databases, and since format 4 also devices and patterns.
+    """
 
     def __bool__(self) -> bool:
         return bool(self.entries)
@@ -25,7 +26,7 @@ class Ttls:
         return Ttls(tuple(sorted(others if ttl_ms is None else [*others, (path, ttl_ms)])))
 
     def with_database_rule(self, database: str, ttl_ms: int | None) -> "Ttls":
-        """Like `with_rule`. It also removes a pattern from before the database existed, which has the same meaning."""
+        """Set or remove a database's TTL, and remove that of the equivalent pattern, which may predate the database."""
         return self.with_rule(database, ttl_ms).with_rule(database + BELOW, None)
 
     def with_missing(self, entries: Iterable[tuple[str, int]]) -> "Ttls":
@@ -52,5 +53,5 @@ class Ttls:
 
     @classmethod
     def decode(cls, data: bytes) -> "Ttls":
-        """Raises `MalformedInput`."""
+        """Decode the TTLs from a snapshot. Raises `MalformedInput`."""
         return cls(read_all(read_path_times, "times to live", data))

@@ -15,7 +15,10 @@ from iotdb_cluster.types.paths import is_prefix
 
 
 class UnknownFound(NamedTuple):
-    """The body of an UNKNOWN_DATABASES entry. `round` is that of the state in which they were unknown."""
+    """The body of an UNKNOWN_DATABASES entry: databases that a data group holds, but the meta log does not know.
+
+    `round` is that of the state in which they were unknown.
+    """
 
     round: int
     databases: tuple[Dropped, ...]
@@ -31,7 +34,7 @@ class UnknownFound(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class UnknownDatabases:
     found: frozenset[Dropped] = frozenset()
-    """They wait for a DROP of their path."""
+    """The unknown databases that were reported. They stay until somebody drops their path."""
     round: int = 0
     """The number of reports that had an effect. A late one must not bring back what a DROP has deleted."""
     highest: Generation = OLD_GENERATION

@@ -28,7 +28,10 @@ class Bootstrap:
         return Payload(EntryKind.MEMBERSHIP, Membership(self.table.identifiers).encode() + self.encode() + precision)
 
     def encode(self) -> bytes:
-        """`16 bytes cluster id | i32 hash seed | table`. The precision follows in the entry, if it is not `ms`."""
+        """Encode as `16 bytes cluster id | i32 hash seed | table`.
+
+        In the entry, the precision follows if it is not `ms`.
+        """
         return self.cluster_id + i32(self.hash_seed) + encode_owners(self.table)
 
     @classmethod
@@ -46,7 +49,7 @@ class Bootstrap:
 
 
 def read_precision(reader: PayloadReader) -> Precision:
-    """Raises `MalformedInput` for an unknown precision."""
+    """Read the name of a timestamp precision. Raises `MalformedInput` for an unknown one."""
     name = reader.text()
     try:
         return Precision(name)

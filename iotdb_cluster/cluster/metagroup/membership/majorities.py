@@ -18,13 +18,15 @@ Nodes = frozenset[NodeId]
 
 
 class MajorityMissing(RequestError):
-    """The change would leave a group without a live majority. Nothing was changed."""
+    """Raised if a change would leave a group without a live majority. Nothing was changed."""
 
 
 def checked_change(
     payload: Payload, roster: Roster, book: MoveBook, live: Nodes, stalled: Nodes = frozenset()
 ) -> Payload:
-    """Return the entry to log, or raise `MajorityMissing`.
+    """Check that a node's removal or a new number of replicas leaves live majorities, and return the entry to log.
+
+    Raises `MajorityMissing` if it does not.
 
     `live` are the nodes that answer the leader, and `stalled` are those of them that cannot catch up.
     """
@@ -58,7 +60,10 @@ def checked_takeover(
     live: Nodes,
     stalled: Nodes = frozenset(),
 ) -> Takeover:
-    """Return the takeover to log, or raise `MajorityMissing`. It is judged like the removal of its predecessors."""
+    """Check a takeover like the removal of the replaced nodes, and return the entry to log.
+
+    Raises `MajorityMissing`.
+    """
     successor = NodeId(takeover.successor)
     removed = successions.predecessors_of(successor) & roster.table.identifiers
     takeover = replace(takeover, is_urgent=not removed <= live - stalled)

@@ -1,4 +1,4 @@
-"""The effect of the MOVE_STEP entries of the meta log."""
+"""Applies the MOVE_STEP entries of the meta log, which start, advance and end the moves of slots between groups."""
 
 from dataclasses import replace
 

@@ -15,30 +15,34 @@ from iotdb_cluster.types.entries import EntryKind, Payload
 
 @dataclass(frozen=True)
 class Replacement:
-    """A node with an empty directory has taken the place of a member by itself."""
+    """The record that a node with an empty directory has automatically taken the place of a member."""
 
     address: Annotated[str, 1]
-    """That of their meta port."""
+    """The address of the meta port that the old and the new node share."""
     replaced: Annotated[int, 2]
-    """The identifier of the member."""
+    """The identifier of the replaced member."""
     time_ms: Annotated[int, 3]
-    """By the clock of the new node. It is only shown."""
+    """The time of the replacement, by the clock of the new node. It is only for display."""
 
 
 @dataclass(frozen=True)
 class ReplacementStep:
-    """The body of a REPLACEMENT entry."""
+    """The body of a REPLACEMENT entry, which records automatic replacements of nodes as begun or as confirmed."""
 
     begun: Annotated[tuple[Replacement, ...], 1] = ()
     confirmed: Annotated[tuple[Replacement, ...], 2] = ()
-    """Those that the person could see. One that has begun meanwhile stays unconfirmed."""
+    """The replacements that a person has seen and confirmed. One that has begun meanwhile stays unconfirmed."""
 
     def payload(self) -> Payload:
         return Payload(EntryKind.REPLACEMENT, encode_record(self))
 
 
 def after_replacement_step(unconfirmed: tuple[Replacement, ...], step: ReplacementStep) -> tuple[Replacement, ...]:
-    """Raises `ChangeRunning` if a replacement must wait. A machine that loses its directory again need not."""
+    """Return the unconfirmed replacements after a REPLACEMENT entry.
+
+    Raises `ChangeRunning` if a new one must wait for the confirmation of another. A machine that loses its own
+    directory again need not wait.
+    """
     left = tuple(one for one in unconfirmed if one not in step.confirmed)
     for new in step.begun:
         if (reason := reason_to_wait([one.address for one in left], new.address)) is not None:
@@ -48,7 +52,10 @@ def after_replacement_step(unconfirmed: tuple[Replacement, ...], step: Replaceme
 
 
 def reason_to_wait(unconfirmed: list[str], address: str) -> str | None:
-    """Why the member at an address must not be replaced automatically, given the addresses of those that were."""
+    """Return why the member at an address must not be replaced automatically now, or None if it may.
+
+    `unconfirmed` has the addresses of the automatic replacements that nobody has confirmed yet.
+    """
     others = [other for other in unconfirmed if other != address]
     if not others:
         return None

@@ -37,7 +37,7 @@ class Takeover:
 
     successor: Annotated[int, 1]
     is_urgent: Annotated[bool, 2] = False
-    """Set by the meta leader if a predecessor is dead or stalled. The entry then does not wait for other changes."""
+    """True if the meta leader found a predecessor dead or stalled. The entry then does not wait for other changes."""
 
     def payload(self) -> Payload:
         return Payload(EntryKind.TAKEOVER, encode_record(self))

@@ -1,4 +1,4 @@
-"""The zones of the nodes in the meta log (docs/internals/life-cycle.md, "Zones").
+"""The failure zones of the nodes, and the entries that add nodes (docs/internals/life-cycle.md, "Zones").
 
 They are in the log, because the zone of a dead node matters most.
 """
@@ -20,7 +20,7 @@ from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.zones import zone_fault, zone_of
 
 TAKES_OVER = b"\x01"
-"""Ends the ADD_NODE entry of a node that will ask for a takeover."""
+"""The byte that ends the ADD_NODE entry of a node that will ask for a takeover."""
 
 
 class NodeZone(NamedTuple):
@@ -41,7 +41,9 @@ class NodeZone(NamedTuple):
 
 
 class Arrival(NamedTuple):
-    """What follows the node in an ADD_NODE entry from format 6 on: `str zone | nodes replaced | nodes known`.
+    """How a new node joins: its zone, and the members that it replaces.
+
+    From format 6 on, it follows the node in an ADD_NODE entry, as `str zone | nodes replaced | nodes known`.
 
     From format 11 on, the byte `TAKES_OVER` may follow.
     """
@@ -50,7 +52,10 @@ class Arrival(NamedTuple):
     replaced: frozenset[NodeId]
     """The members that are to be removed after this node has joined."""
     known: frozenset[NodeId]
-    """The nodes among which its place was judged. The entry has no effect if the cluster has others by then."""
+    """The cluster's nodes when the new node's place on the ring was chosen.
+
+    If they have changed, the entry has no effect.
+    """
     takes_over: bool = False
     """True if the node waits as a learner until it takes the place of the `replaced` nodes (`takeovers.py`)."""
 
@@ -103,7 +108,10 @@ def arrival_of(new: Introduction, roster: Roster, successions: Successions | Non
 
 @dataclass(frozen=True, slots=True)
 class Zones:
-    """Invariant: both mappings name only nodes of the roster."""
+    """The zone of each node, and which nodes are being replaced by which.
+
+    Both mappings name only nodes of the roster.
+    """
 
     names: Mapping[NodeId, str] = field(default_factory=dict)
     """The setting `zone` of the nodes that have one."""
@@ -114,7 +122,10 @@ class Zones:
         return self.names.get(node, "")
 
     def planned_ring(self, roster: Roster, without: frozenset[NodeId] = frozenset()) -> list[Place]:
-        """The ring after all changes that have begun. So several nodes can join, or be replaced, at the same time."""
+        """Return the ring as it will be after all changes that have begun, and without the nodes in `without`.
+
+        So several nodes can join, or be replaced, at the same time.
+        """
         gone = roster.leaving | self.successors.keys() | without
         staying = (node for node in roster.nodes if node.identifier not in gone)
         return [Place(node.identifier, zone_of(self.name_of(node.identifier), node.ip)) for node in staying]
@@ -126,7 +137,10 @@ class Zones:
         return replace(self, names={node: name for node, name in names.items() if name})
 
     def after_arrival(self, node: NodeId, arrival: Arrival, before: Roster, after: Roster) -> "Zones":
-        """Raises `ChangeRunning` if the place of the node must be judged again."""
+        """Return the zones with a new node and the members that it replaces.
+
+        Raises `ChangeRunning` if the cluster's nodes have changed, so that the node's place must be chosen again.
+        """
         if before.node(node) is not None:
             return self
         if arrival.known != _identifiers(before):
@@ -143,7 +157,7 @@ class Zones:
         )
 
     def encode(self) -> bytes:
-        """`(i32 identifier | str name)[] | (i32 old | i32 new)[]`."""
+        """Encode as `(i32 identifier | str name)[] | (i32 old | i32 new)[]`."""
         names = [NodeZone(*pair) for pair in sorted(self.names.items())]
         return each(names, NodeZone.encode) + pairs(sorted(self.successors.items()))
 

@@ -1,4 +1,4 @@
-"""Keeps clones out (docs/internals/consensus.md, "Clones").
+"""Refuses clones, such as a copy of a node's virtual machine (docs/internals/consensus.md, "Clones").
 
 A clone has the identifier, the secret and the certificate of its original. Only one thing tells them apart: the
 original is the process that responds at the registered address. `tests/models/starts.py` searches the rule.

@@ -1,4 +1,4 @@
-"""`hello`: who this node is, and whether it accepts a peer."""
+"""The `hello` handshake between nodes: how this node introduces itself, and whether it accepts a peer."""
 
 import threading
 from collections.abc import Callable, Sequence
@@ -38,17 +38,26 @@ class Introductions:
         self._seed_list = ",".join(":".join(map(str, seed)) for seed in sorted(seeds))
         self._guard = threading.Lock()
         self._believed: dict[NodeId, Introduction] = {}
-        """The last accepted response at the address of each member. A caller's own words never count: see `clones`."""
+        """The last accepted introduction from each member's registered address.
+
+        A caller's claims never count: see `clones`.
+        """
         self.refusals = Refusals(clock)
         self.newest_format = NEWEST_FORMAT
         self.format_conflicts: dict[str, str] = {}
-        """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
+        """Why a called node has no format in common with this one, by its meta address.
+
+        The dict is replaced, never changed.
+        """
         self.foreign_members: dict[NodeId, str] = {}
-        """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
+        """The members at whose address another cluster last responded, with its id.
+
+        The dict is replaced, never changed.
+        """
         self.replaces: NodeId | None = None
         """The member whose place this node takes when it joins."""
         self.removes_replaced = False
-        """True if this node has the order to remove the members that it replaces."""
+        """True if this node was told to remove the members that it replaces."""
         self.seen_members: Callable[[], Sequence[Node]] = tuple
         """Returns the nodes that this one has ever known as members."""
         self.pg_port = 0
@@ -58,12 +67,15 @@ class Introductions:
 
     @property
     def client_port(self) -> int:
-        """Where clients reach this node."""
+        """The port at which clients reach this node."""
         return self.rpc_port or self._settings.local_client_port
 
     @property
     def cluster_id(self) -> bytes | None:
-        """The cluster of this node's directory. After a start, the applied state may not have it yet."""
+        """The id of the cluster to which this node's directory belongs.
+
+        After a start, the applied state may not have it yet.
+        """
         return self._identity().cluster_id
 
     def own(self) -> Introduction:
@@ -108,7 +120,7 @@ class Introductions:
         )
 
     def fault_of_answer(self, expected: NodeId | None, peer: Introduction) -> str | None:
-        """Why a connection with this answer to `hello` must not be used, or None.
+        """Check a peer's response to `hello`. Return why the connection must not be used, or None.
 
         `expected` is the node whose registered address was called, if any.
         """
@@ -125,7 +137,9 @@ class Introductions:
         return self.refusal_of(peer) if expected is None else self.believe(peer)
 
     def believe(self, shown: Introduction) -> str | None:
-        """Remember the start that the process at a node's registered address shows. Else return why it is refused."""
+        """Accept and remember the introduction of the process at a node's registered address, or return why it is
+        refused.
+        """
         state, node = self._state(), shown.node
         with self._guard:
             refusal = self.refusal_of(shown)
@@ -142,18 +156,21 @@ class Introductions:
         return refusal
 
     def believed(self, node: NodeId) -> Introduction | None:
-        """The last response that `believe` has accepted for a node."""
+        """The last introduction that `believe` has accepted for a node, if any."""
         return self._believed.get(node)
 
     def has_started_again(self, shown: Introduction) -> bool:
-        """True if a later start is known of the node that has given this response.
+        """Return True if the node that gave this introduction is known to have restarted since.
 
         The connection of that response is dead then. It may look open, because a machine's reset sends no packet.
         """
         return any(start.count > shown.start.count for start in self._known_starts(shown.node.identifier))
 
     def needs_call_back(self, caller: Introduction) -> bool:
-        """True if a caller claims to be a member, with a start that its registered address has not shown."""
+        """Return True if a caller must be verified by calling its registered address.
+
+        That is the case if it claims to be a member, with a start that this node does not know yet.
+        """
         identifier = caller.node.identifier
         is_newcomer = caller.blind and self._state().node(identifier) is None
         if is_newcomer or self.identified(caller.node) is None:
@@ -205,12 +222,18 @@ class Introductions:
             self.foreign_members = others
 
     def identified(self, node: Node) -> Node | None:
-        """The node of an authenticated caller. None if another node has its identifier: `addNode` will refuse it."""
+        """Return an authenticated caller's node, or None if a member at another address has its identifier.
+
+        `addNode` will refuse such a node.
+        """
         registered = self._state().node(node.identifier)
         return None if registered is not None and registered.meta_address != node.meta_address else node
 
     def _known_starts(self, node: NodeId) -> list[Start]:
-        """A node may have shown its latest starts only to others, so the meta log counts, too."""
+        """Return the latest starts of a node that are known here: from its last introduction, and from the meta log.
+
+        The meta log counts too, because a node may have shown its latest starts only to others.
+        """
         believed = self._believed.get(node)
         starts = (None if believed is None else believed.start, self._state().start_of(node))
         return [start for start in starts if start is not None]
@@ -231,13 +254,16 @@ class Introductions:
         return None
 
     def newest_format_of(self, node: NodeId) -> int:
-        """The newest format that a node reads, by its last response here. Without one, that of all nodes."""
+        """The newest format that a node can read, by its last introduction.
+
+        Without one, format 2, which all nodes read.
+        """
         if node == self._me().identifier:
             return self.newest_format
         return self._believed[node].newest_format if node in self._believed else FORMAT_2
 
     def client_port_of(self, node: NodeId) -> int | None:
-        """Where clients reach a node; None if it has not responded to this one yet."""
+        """The port at which clients reach a node, or None if that node has not responded to this one yet."""
         if node == self._me().identifier:
             return self.client_port
         return self._believed[node].client_port if node in self._believed else None
@@ -245,4 +271,4 @@ class Introductions:
 
 _EQUAL_EVERYWHERE = ("slot_count", "hash_seed", "cluster_name")
 _EQUAL_AT_BOOTSTRAP = ("replica_num", "timestamp_precision")
-"""Later, the meta log has the value."""
+"""The settings that must be equal on all nodes during the bootstrap. Afterwards, the meta log has their values."""

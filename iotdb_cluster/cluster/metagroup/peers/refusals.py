@@ -10,10 +10,10 @@ from iotdb_cluster.types.identity import Node, NodeId
 log = structlog.get_logger()
 
 UNCONFIRMED_MS = 10_000
-"""A refused node calls again within a second. So after this time, it has stopped."""
+"""How long the refusal of an unverified caller is reported. A refused node calls again within a second if it runs."""
 
 CLONE_MS = 30 * 60_000
-"""A clone is reported for so long after its last call. The alert for warnings needs a quarter of an hour."""
+"""How long a clone is reported after its last call. The alert for warnings needs a quarter of an hour."""
 
 
 class _Note(NamedTuple):
@@ -22,7 +22,10 @@ class _Note(NamedTuple):
 
 
 class Refusals:
-    """Only peers that have proved the secret are entered. For any thread."""
+    """Remembers the members and clones that this node has refused, for its report. Any thread may use it.
+
+    Only peers that have proved the cluster secret are recorded.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -40,7 +43,10 @@ class Refusals:
         return self._current(self._clones)
 
     def note_old_copy(self, node: Node, reason: str) -> None:
-        """This does not expire, because a member whose old connections work seldom opens a new one."""
+        """Record that a member is refused because it runs from an old copy of its directory.
+
+        The record does not expire, because a member whose old connections work seldom opens a new one.
+        """
         self._reasons[node.identifier] = _Note(reason, None)
 
     def note_unconfirmed(self, node: Node, reason: str) -> None:
