@@ -146,7 +146,8 @@ def test_two_survivors_repair_each_other_while_both_damaged_ranges_are_being_wri
     write_and_flush_apart()
     for day, node in enumerate(survivors):
         damage(scene, node, day)
-    for _ in range(100):
+    # The stores flush nearly all the time, and each repair may wait seconds for a gap. A round takes about 70 ms.
+    for _ in range(300):
         write_and_flush_apart()
         damaged = [node for node in survivors if node.node.report().damaged_groups]
         if not damaged:

@@ -74,7 +74,7 @@ class DifferenceSearch:
                 yield from self._points(replace(request, first=middle + 1, last=last))
 
     def _listed_points(self, request: DisputeRequest) -> list[DifferingPoint] | None:
-        """None if the points have become too many for a response.
+        """Fetch one series from all nodes, and return the points that differ, or None if it has too many values.
 
         The replicas respond one after the other, so a write or an expiry in between looks like a difference. But each
         has applied all that was committed before its request. So such a point has changed at a second look.
@@ -96,7 +96,10 @@ class DifferenceSearch:
                 yield key, digests
 
     def _digests(self, node: int, request: DisputeRequest) -> Iterator[tuple[RangeDigest, int]]:
-        """One digest for each series, sorted. Each replica ends its pages at other rows."""
+        """Yield one node's digest of each series, sorted.
+
+        The parts of a series are added up, because each replica ends its pages at different rows.
+        """
         parts = (listed.digest() for page in self._pages(node, request) for listed in page.digests)
         for _, of_device in groupby(parts, key=lambda digest: digest.device):
             totals = DigestTable()

@@ -26,7 +26,7 @@ R = TypeVar("R")
 
 
 class ReplicaFailed(CommandRefused):
-    """A node does not respond, or its replica cannot serve the request now."""
+    """The error for a node that does not respond, or whose replica cannot serve a request now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,10 @@ class Dispute:
 
     @property
     def name(self) -> str:
-        """It stays while flushes and merges move the borders of the range, but not if further points differ."""
+        """The short name by which a user chooses this dispute.
+
+        It stays the same while flushes and merges move the borders of the range, but changes if other points differ.
+        """
         return f"{zlib.crc32(f'{self.group} {self.database} {sorted(self.excesses)}'.encode()):08x}"
 
     def request(self, action: Action) -> DisputeRequest:
@@ -67,14 +70,14 @@ class Replicas:
         return f"node {identifier}" if node is None else address_text(node.meta_address)
 
     def ask(self, node: int, request: DisputeRequest, response_class: type[R]) -> R:
-        """Raise `ReplicaFailed`."""
+        """Send a request to one node, and return its decoded response. Raise `ReplicaFailed`."""
         response = decode_message(RelayedResponse, self.calls.call("relayDispute", node, encode_record(request)))
         if response.failure:
             raise ReplicaFailed(f"{self.address_of(node)} cannot take part: {response.failure}")
         return decode_message(response_class, response.body)
 
     def listings(self, nodes: Iterable[int], request: DisputeRequest) -> dict[int, DisputeListing]:
-        """The listings of those of these nodes that respond."""
+        """Send a request to each of these nodes, and return the listings of those that respond."""
         listings: dict[int, DisputeListing] = {}
         for node in nodes:
             try:
@@ -85,7 +88,7 @@ class Replicas:
         return listings
 
     def disputes(self) -> list[Dispute]:
-        """All that the responding nodes know, by database, group and time."""
+        """Return all disputes that the responding nodes know, sorted by database, group and time."""
         nodes = [node.identifier for node in self.state.nodes]
         return disputes_in(self.listings(nodes, DisputeRequest(Action.LIST)))
 
@@ -94,7 +97,10 @@ class Replicas:
 
 
 def disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
-    """Each pair of replicas has other borders. Differences whose times overlap are one dispute."""
+    """Join the differences in some listings into disputes.
+
+    Each pair of replicas reports its own borders, so differences whose time ranges overlap form one dispute.
+    """
     voters: dict[int, set[int]] = {}
     differences: dict[tuple[str, int], list[tuple[ListedDifference, int]]] = {}
     for node, listing in listings.items():
@@ -114,7 +120,10 @@ def disputes_in(listings: Mapping[int, DisputeListing]) -> list[Dispute]:
 
 
 def _excesses_of(with_nodes: Iterable[tuple[ListedDifference, int]]) -> frozenset[int]:
-    """They do not depend on which replica of a pair has listed the difference."""
+    """Return a number for each pair of nodes that identifies the points in which they differ.
+
+    It does not depend on which node of the pair has listed the difference.
+    """
     by_pair = Counter[tuple[int, int]]()
     for difference, node in with_nodes:
         by_pair[node, difference.peer] += difference.excess

@@ -25,10 +25,13 @@ RETRY_S = 2.0
 
 
 class Resolution:
-    """Nodes that did not respond at the start are left out. It waits for those that fail later, up to `timeout_s`."""
+    """Carries out one choice: it lets the replicas that differ copy the chosen one, until all are found equal.
+
+    Nodes that did not respond at the start are left out. It waits up to `timeout_s` for nodes that fail later.
+    """
 
     def __init__(self, replicas: Replicas, dispute: Dispute, chosen: int, progress: Progress, timeout_s: float) -> None:
-        """Raise `CommandRefused` if the chosen node cannot serve."""
+        """Prepare the choice without changing anything. Raise `CommandRefused` if the chosen node cannot serve."""
         if chosen not in dispute.voters:
             raise CommandRefused(
                 f"{replicas.address_of(chosen)} has no replica of dispute {dispute.name}: "
@@ -45,7 +48,10 @@ class Resolution:
         self._replaced: list[int] = []
 
     def run(self) -> list[int]:
-        """Return the nodes whose points were replaced, once comparisons find no difference in the range any more."""
+        """Carry out the choice, and return the nodes whose points were replaced.
+
+        It ends when the comparisons no longer find a difference in the range.
+        """
         said: set[str] = set()
         while True:
             try:
@@ -99,7 +105,10 @@ class Resolution:
         return database == self._dispute.database and bool(overlapping([times], [self._dispute]))
 
     def _check_unchanged(self, listings: Mapping[int, DisputeListing]) -> None:
-        """The choice holds only for the points that the person could see. Another side may be right in further ones."""
+        """Raise `CommandRefused` if other points differ now than when the dispute was listed.
+
+        The choice holds only for the points that the person could see, and another side may be right in the others.
+        """
         for dispute in disputes_in(listings):
             if self._concerns(dispute.database, dispute) and not dispute.excesses <= self._dispute.excesses:
                 raise CommandRefused(

@@ -19,7 +19,7 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class _Request:
-    """The core, as the leader of `term`, has asked for a snapshot for `to` that reaches at least `at_least`."""
+    """A request of the core, as the leader of `term`, for a snapshot that brings `to` at least up to `at_least`."""
 
     to: Node
     term: Term
@@ -126,7 +126,7 @@ class ArchiveSender:
                 self._report_failure(request)
 
     def _is_current(self, request: _Request) -> bool:
-        """False once the term of the request is over. Nobody waits for its outcome then."""
+        """Return True while this member still leads in the term of the request. Later, nobody waits for its outcome."""
         member = self._member
         return not member.is_closed and member.raft.is_leader and member.raft.term == request.term
 

@@ -60,7 +60,10 @@ class PreparedBlock:
 
 
 def takes_values(series_type: DataType, values: Values, given: DataType, rules: WriteRules) -> Mask | bool:
-    """Which values of the type `given` a series takes. A large integer may still be refused for being rounded."""
+    """Return which values of the type `given` a series accepts, as a mask or as one answer for all.
+
+    A large integer may still be refused later, if it would be rounded.
+    """
     if series_type is given or series_type in WIDER.get(given, ()):
         return True
     if not rules.narrows_numbers or given not in NUMBERS or series_type is DataType.TEXT:
@@ -69,7 +72,7 @@ def takes_values(series_type: DataType, values: Values, given: DataType, rules: 
 
 
 class BasePlanner:
-    """The rules for refusals and new series, which are the same for tables and sparse blocks."""
+    """The base class of the block planners, with the rules for refusals and new series that both share."""
 
     def __init__(self, plan: BlockPlan, *, auto_create: bool) -> None:
         self._database = plan.database
@@ -82,11 +85,14 @@ class BasePlanner:
 
     @property
     def _logged_rules(self) -> WriteRules:
-        """The rules of a block that was changed. The others have done their work here, and need not be in the log."""
+        """The write rules that a changed block carries into the log.
+
+        The other rules have done their work here, so the log does not need them.
+        """
         return self._block.rules if self._block.rules.passes_waiting_expiry else V2020_WRITES
 
     def _unrefused_rows(self) -> Mask:
-        """False for each row that is refused as a whole."""
+        """Return a mask that is False for each row that is refused as a whole."""
         keep = np.ones(self._block.rows, np.bool_)
         for error, positions in self._refusals:
             if not (self._block.rules.refuses_values_alone and isinstance(error, WrongType)):
@@ -119,7 +125,7 @@ class BasePlanner:
 
 
 class BlockPlanner(BasePlanner):
-    """Prepares one table. `known` holds the applied series of its devices."""
+    """Prepares a block in table form for the log. `known` holds the applied series of its devices."""
 
     def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
         super().__init__(plan, auto_create=auto_create)

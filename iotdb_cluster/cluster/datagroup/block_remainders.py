@@ -60,7 +60,10 @@ def _of_table(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
 
 
 def _of_sparse_block(block: Block, cells: CellArrays, plans: Sequence[CreateSeriesPlan]) -> Remainder:
-    """It may have a name for each value, so nothing here has a cell for each row and name."""
+    """Remove the series from a sparse block.
+
+    Such a block may have another name for each value, so no array here has a cell for each row and name.
+    """
     width = len(cells.names)
     numbers = {name: number for number, name in enumerate(cells.names)}
     gone = [place * width + numbers[name] for name, places in _places_by_name(block, plans) for place in places]

@@ -13,14 +13,17 @@ SWEEP_INTERVAL_MS = 7 * 86_400_000
 
 
 class Search(Enum):
-    """What a replica asks its store for."""
+    """The kinds of compaction work that a replica asks its store to look for."""
 
     URGENT_WORK = "merges, splits and rewrites"
     ALL_WORK = "folds, too"
 
 
 class CompactionTiming:
-    """A search that has found nothing is repeated only after a change, and folds take background time."""
+    """Decides when a replica should look for compaction work.
+
+    A search that has found nothing is repeated only after a change, and folds are charged to background time.
+    """
 
     def __init__(self, now_ms: int, background: BackgroundTime, group: GroupId) -> None:
         self._background = background
@@ -30,14 +33,14 @@ class CompactionTiming:
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
 
     def reopen(self, *searches: Search) -> None:
-        """Something has changed that may give these searches work: the files, the format, a plan or the free disk."""
+        """Make these searches due again, after a change of the files, the format, a plan or the free disk space."""
         self._open.update(searches)
 
     def is_open(self, search: Search) -> bool:
         return search in self._open
 
     def take_sweep(self, now_ms: int) -> bool:
-        """True once in each interval."""
+        """Return True if the periodic sweep is due, and schedule the next one."""
         if now_ms < self._sweep_at_ms:
             return False
         self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS

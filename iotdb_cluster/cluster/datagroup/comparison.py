@@ -1,14 +1,18 @@
-"""Compares the history of two replicas while both go on (docs/internals/storage.md, "Replicas that differ").
+"""Compares the stored history of two replicas while both keep taking writes.
 
-Replicas never stand at the same log entry on request. So this one looks at its database before it asks the other, and
-again after it has applied as much as the other had. If it has only got rows in between, each time range without rows in
-memory has had the same points all the while, also after the entry at which the other one has looked. There the two must
-be equal. A first pass compares the saved checksums of whole periods. In a partition that is being written, the periods
-of both replicas form a chain up to the rows in memory. So both then read each skipped range up to its first row in
-memory. The rest is left to a later comparison.
+Checksums can be compared only for the same log entry, but two running replicas are hardly ever at the same one. So this
+replica looks at its database before it asks the peer, and again after it has applied as much as the peer had. If it has
+only received rows in between, and these are still in memory, then each time range without rows in memory had the same
+points all the while, including at the entry at which the peer looked. In those ranges the two replicas must be equal.
 
-A difference is reported only once both replicas protect their files of its times. `tests/models/disputes.py` searches
-these rules.
+The first pass compares the saved checksums of whole *periods*, which are sets of files with overlapping time ranges. It
+*skips* a range that has rows in memory, a damaged file or no saved checksum. In a partition that is being written, the
+periods of both replicas form one chain up to the rows in memory, so the second pass reads each skipped range up to its
+first row in memory. The rest is left to a later comparison.
+
+A difference is reported only after both replicas have saved its time range as *disputed*, which protects their files
+from being dropped by a copy. `tests/models/disputes.py` searches these rules.
+See also docs/internals/storage.md, "Replicas that differ".
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -57,7 +61,7 @@ CompareWhole = Callable[[Sequence[MarkedSpan]], Awaitable[Comparison]]
 
 
 async def present_page(member: DataGroupMember, request: PresentRequest, deadline: Deadline) -> PresentPage:
-    """The response to another replica's comparison."""
+    """Answer another replica's comparison with a page of periods, or with the checksum of one exact range."""
     if request.disputed:
         _note_dispute(member, request)
     applied, present = await _present(member, request.database, request.at_least, deadline)
@@ -207,9 +211,9 @@ async def _compare_periods(
 def _older_parts(
     skipped: Sequence[MarkedSpan], in_memory: Sequence[MarkedSpan], disputed: Sequence[MarkedSpan]
 ) -> list[MarkedSpan]:
-    """Each skipped range up to its first row in memory.
+    """Return the part of each skipped range that lies before its first row in memory.
 
-    Time may run out, so disputed ones come first, and then the newest. Older periods get saved checksums anyway.
+    Time may run out, so disputed ranges come first, and then the newest. Older periods get saved checksums anyway.
     """
     parts: list[MarkedSpan] = []
     for pair in pair_up(skipped, in_memory):
@@ -223,7 +227,7 @@ def _older_parts(
 async def _exact_checksums(
     peer: Node, member: DataGroupMember, request: PresentRequest
 ) -> tuple[Checksum | None, Checksum | None]:
-    """The own checksum of the requested range, and that of the peer. Either may be unknown."""
+    """Return this replica's checksum of the requested range, and the peer's. Either may be unknown."""
     try:
         present, page = await _both_at_one_entry(peer, member, replace(request, is_exact=True))
     except Busy:
@@ -262,7 +266,7 @@ def _exact_checksum(member: DataGroupMember, present: PresentDatabase, span: Mar
 
 
 def _read_deadline(member: DataGroupMember) -> Deadline:
-    """Reading ends well before the caller stops waiting for the response."""
+    """Return the deadline for reading files, which is well before the caller stops waiting for the response."""
     return Deadline.after(member.context.clock, member.context.settings.connection_time_out_ms // 2)
 
 
@@ -286,7 +290,7 @@ async def _both_at_one_entry(
 async def _present(
     member: DataGroupMember, database: str, at_least: LogIndex, deadline: Deadline
 ) -> tuple[LogIndex, PresentDatabase | None]:
-    """The last applied entry, and the database after it. Only a turn sees both at one moment."""
+    """Return the last applied index, and the database as of that entry. Only a turn sees both at one moment."""
 
     def look() -> tuple[LogIndex, PresentDatabase | None]:
         if member.is_closed:

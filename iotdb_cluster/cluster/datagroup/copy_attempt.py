@@ -1,7 +1,14 @@
-"""Brings the content of another replica beside the own store, for a snapshot or a repair.
+"""Fetches the content of another replica into a staging directory, for a snapshot or a repair.
 
-Only what differs is fetched (docs/internals/storage.md, "Copies"). The store itself does not change here: the caller
-installs the result, which switches everything at once. Without room for that, the result may be one step of the way.
+The source makes an *offer*: a pinned view of its files at one log entry. This module plans which local files already
+have the offered points, and fetches only the others. The store's files do not change here. The caller installs the
+result, which switches everything at once. If there is too little disk space for that, the result may be only one *step*
+of the way.
+
+The source is not always right, so a copy must never destroy what may be the only copy of some rows. Before it replaces
+files that are damaged, disputed, or of a time range that the source has lost, it links them into the directory
+`damaged`. If it replaces one side of a dispute without a person's choice, it also writes a note that `status` shows.
+See docs/internals/storage.md, "Copies".
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -50,7 +57,7 @@ CheckFetched = Callable[[Sequence[tuple[DataFile, str]]], None]
 
 @dataclass(frozen=True, slots=True)
 class StagedCopy:
-    """The arguments of `StoreJobs.begin_install`."""
+    """A fetched copy that is ready to be installed. Its fields are the arguments of `StoreJobs.begin_install`."""
 
     manifest: Manifest
     staged: Mapping[str, str]
@@ -155,7 +162,7 @@ class CopyAttempt:
         return {*self._disputed_files(own, plan.manifest), *self._last_copies(own, plan)}
 
     def _linked(self, own: Manifest, plan: CopyPlan) -> set[DataFile]:
-        """The replaced files that stay on the disk under another name, such as in the directory of an earlier node."""
+        """Return the replaced files that stay on disk under another name, such as in an earlier node's directory."""
         disk, directory = self._context.disk, self._store.history.directory
         replaced = _replaced_files(own, plan.manifest)
         return {file for file in replaced if disk.is_linked(f"{directory}/{file.directory_path}")}
@@ -176,7 +183,10 @@ class CopyAttempt:
         return self._staging.missing_bytes(plan.fetched) <= usable_bytes
 
     async def _first_step(self, plan: CopyPlan, own: Manifest) -> CopyPlan:
-        """The part of a plan that makes room for the rest. Without one, it is the whole plan, which must wait."""
+        """Return the part of a plan that frees disk space for the rest.
+
+        If there is no such part, return the whole plan, which must then wait for space.
+        """
         chosen = plan
         step, needed_bytes = self._step_of(plan, own)
         if step is None and plan.manifest.deletions:
@@ -194,9 +204,9 @@ class CopyAttempt:
         return plan
 
     def _step_of(self, plan: CopyPlan, own: Manifest) -> tuple[Manifest | None, int]:
-        """The next step, if there is room for it, and the room that it requires.
+        """Return the next step, or None if it does not fit, and the disk space that it requires.
 
-        No range is replaced unless all can be, so such a step requires the room of the later ones, too.
+        No range is replaced unless all can be, so such a step also requires the space of the later steps.
         """
         steps = CopySteps(own, plan.manifest, self._kept_aside(own, plan) | self._linked(own, plan))
         if (step := steps.without_deleted_files()) is not None:
@@ -214,7 +224,10 @@ class CopyAttempt:
         return steps.with_next_ranges((self._spare_bytes() + staged_bytes) // 2), needed_bytes
 
     def _learn_disputes(self, own: Manifest) -> None:
-        """This replica may have been away while the others have found their difference."""
+        """Save the disputes that the offer names or implies.
+
+        This replica may have been away while the others found a difference, or gave up a file.
+        """
         for database in own.databases:
             if spans := self._offer.disputed_in(database.path):
                 self._store.history.disputes.add(database.path, spans)
@@ -249,7 +262,10 @@ class CopyAttempt:
         return RangeSources(self._offer, [own_helper, *self._helpers], own_side=own_side)
 
     def _holdings(self, own: Manifest) -> dict[str, list[Holding]]:
-        """The store's own files, then those that earlier attempts have fetched from other members."""
+        """Return the local files that the plan may keep, by database.
+
+        The store's own files come first, and then those that earlier attempts have fetched from other members.
+        """
         history, source = self._store.history, self._offer.node
         offered = {database.path: database for database in self._offer.manifest.databases}
         holdings: dict[str, list[Holding]] = {path: [] for path in offered}
@@ -267,7 +283,11 @@ class CopyAttempt:
         return holdings
 
     def _with_earlier_files(self, own: Manifest) -> dict[str, list[Holding]]:
-        """Later steps do without them. A link could replace an own file of the same bytes again and again."""
+        """Return the holdings, together with the files that an earlier node has left in this data directory.
+
+        Later steps do without these files, because a link could replace an own file with the same bytes again and
+        again.
+        """
         holdings = self._holdings(own)
         if own.awaited is None:
             for database in self._offer.manifest.databases:
@@ -291,7 +311,7 @@ class CopyAttempt:
         self._note(replace(self._progress, compared_bytes=self._progress.compared_bytes + period.size))
 
     async def _fetch(self, plan: CopyPlan, in_staging: Sequence[DataFile], own: Manifest) -> SpaceLimit:
-        """Make the files durable and verified that the store lacks. Return the limit for further writes."""
+        """Fetch or link the files that the store lacks, verified and durable. Return the limit for more writes."""
         fetched = plan.fetched
         self._staging.remove_all_but(in_staging)
         space_limit = self._space_limit(self._staging.missing_bytes(fetched), frees_space=self._frees_space(plan, own))
@@ -306,14 +326,20 @@ class CopyAttempt:
         return space_limit
 
     def _keep_replaced(self, own: Manifest, plan: CopyPlan, space_limit: SpaceLimit) -> None:
-        """This comes last, because a peer may name a dispute while the files are pulled."""
+        """Keep possible last copies and disputed files in `damaged`, and write the notes about replaced disputes.
+
+        This comes last, because a peer may name a dispute while the files are being fetched.
+        """
         self._keep_last_copies(own, plan, space_limit)
         for file in self._disputed_files(own, plan.manifest):
             self._keep_aside(file, space_limit)
         self._note_undecided(own, plan.manifest)
 
     def _note_undecided(self, own: Manifest, after: Manifest) -> None:
-        """An own offer calls a range outvoted only if a person has chosen another side for it."""
+        """Write a note for each disputed range whose files the copy replaces without a person's choice.
+
+        A choice shows as an own offer with an outvoted range.
+        """
         offer, history = self._offer, self._store.history
         is_chosen = offer.is_own and any(each.cause is UnknownCause.OUTVOTED for each in offer.unknown)
         if is_chosen or not supports(after.format, Feature.DISPUTE_VERDICTS):
@@ -345,11 +371,14 @@ class CopyAttempt:
         return self._context.disk.free_bytes() - copy_floor_bytes(self._context)
 
     def _usable_bytes(self, *, frees_space: bool) -> int:
-        """After deletions, a copy is the way out of a full disk."""
+        """Return the bytes that the copy may write.
+
+        A copy that frees space may use more, because after deletions it is the remedy for a full disk.
+        """
         return max(self._spare_bytes(), self._granted_bytes() if frees_space else 0)
 
     def _space_limit(self, needed_bytes: int, *, frees_space: bool) -> SpaceLimit:
-        """Raise `DiskNearlyFull` unless so many bytes fit."""
+        """Return the limit for the writes of this copy. Raise `DiskNearlyFull` unless `needed_bytes` fit."""
         disk = self._context.disk
         usable_bytes = self._usable_bytes(frees_space=frees_space)
         if needed_bytes > usable_bytes:
@@ -360,7 +389,7 @@ class CopyAttempt:
         return SpaceLimit(disk, disk.free_bytes() - usable_bytes)
 
     def _disputed_files(self, own: Manifest, after: Manifest) -> Iterator[DataFile]:
-        """The files that the copy replaces, although a comparison has found that replicas disagree on them."""
+        """Yield the files that the copy replaces in periods that overlap a disputed time range."""
         kept = {file.directory_path for file in after.files}
         remaining_databases = {database.path for database in after.databases}
         disputes = self._store.history.disputes.by_database()
@@ -391,7 +420,10 @@ class CopyAttempt:
             keep_aside(self._context.disk, f"{self._store.history.directory}/{file.directory_path}", space_limit.check)
 
     def _keep_aside(self, file: DataFile, space_limit: SpaceLimit) -> None:
-        """Nobody knows which replica is right, so this one's points must survive the copy."""
+        """Keep a disputed file in `damaged`.
+
+        Nobody knows which replica is right, so its points must survive the copy.
+        """
         path = f"{self._store.history.directory}/{file.directory_path}"
         aside = keep_aside(self._context.disk, path, space_limit.check)
         if aside is not None:
@@ -403,7 +435,7 @@ class CopyAttempt:
 
 
 def _only_undeleted(holding: Holding) -> Holding:
-    """A holding of which a plan keeps only the periods that no deletion affects."""
+    """Return a holding of which a plan keeps only the periods that no deletion affects."""
     return replace(holding, checksum_of=lambda period: None if period.deletions else holding.checksum_of(period))
 
 

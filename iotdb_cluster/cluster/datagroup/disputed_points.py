@@ -60,7 +60,7 @@ def value_page(store: GroupStore, request: DisputeRequest) -> ValuePage:
 
 
 def _widths_from(store: GroupStore, database: str, least: str) -> Mapping[str, int]:
-    """The number of series of each device from `least` on."""
+    """Return the number of series of each device whose path sorts at or after `least`."""
     widths = Counter[str]()
     for row in store.schema.listed(
         database, Listing(database + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
@@ -109,7 +109,7 @@ class _Cursor:
 
 
 def _first_values(rows: DeviceRows, count: int) -> Iterator[ListedValue]:
-    """The rows are those of one series, so each of them has a value."""
+    """Yield the first `count` values of one series. All rows belong to that series, so each has a value."""
     for (_, data_type), column in rows.columns.items():
         values = column.values[:count]
         all_bits = bits_of_values(values, data_type).tolist()

@@ -37,7 +37,7 @@ def routed(slots: tuple[Slot, ...], generations: Named, plan: Plan) -> Plan | Ro
 
 
 def decode_entry(entry: Entry) -> Change:
-    """What an entry does to the store; None if it only concerns Raft. Raises `UnreadableEntry`.
+    """Return the change that an entry makes to the store, or None if it only concerns Raft. Raise `UnreadableEntry`.
 
     A plan is translated so that the rules of this release give it the effect that it had for its writer.
     """
@@ -100,7 +100,10 @@ def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: Gr
 
 
 def _content_of(store: GroupStore, install: GroupStep) -> MoveContent | None:
-    """What an install adds to this store. None if the entry names no files, and the store has sealed none for it."""
+    """Return what an install adds to this store.
+
+    That is None if the entry names no files, and the store has sealed none for it.
+    """
     logged = MoveContent.decode(install.content)
     if install.names_files:
         return logged

@@ -47,9 +47,9 @@ class Member(flushing.Member, Protocol):
 
 
 class FileOffers:
-    """Flushes as far as a caller needs, and lets it read the files by `readFile`. For any thread.
+    """Flushes a replica as far as a caller needs, and lets the caller read its files by `readFile`.
 
-    The files stay on the disk until their offer ends (`transfer/offers.py`).
+    Any thread may call it. The files stay on the disk until their offer ends (`transfer/offers.py`).
     """
 
     def __init__(self, member: Member, sender: SnapshotSender) -> None:
@@ -145,7 +145,11 @@ class FileOffers:
         return OfferedMove(offer.content.encode(), paths)
 
     def _offer_pages(self, move: Move, offer: MoveOffer, widened: WidenedSeries) -> OfferedMove:
-        """The periods have only the files and deletions of the buckets that move, so no other row counts."""
+        """Make the paged offer of a move.
+
+        Its periods have only the files and deletions of the buckets that move, so no other row counts in their
+        checksums.
+        """
         store = self._member.store
         history = OfferedHistory(
             offer.content.as_manifest(),

@@ -31,14 +31,18 @@ class FlushReason(Enum):
 
 
 class Phase(Enum):
-    """A flush slows a node down. All replicas get the same points, so their memories would be full at the same time."""
+    """Whether this replica flushes at the same moments as the others.
+
+    A flush slows a node down, and all replicas get the same points, so without staggering their memories would be full
+    at the same time.
+    """
 
     IN_STEP = "the other replicas probably began their last flush at the same time, or none has flushed yet"
     STAGGERED = "this replica's memory is full at other times than theirs"
 
 
 class FlushTiming:
-    """Says whether a flush is due, and why. It begins none. Its methods are called in a turn."""
+    """Decides whether a flush is due, and why. It starts no flush itself. Its methods are called in a turn."""
 
     def __init__(self, member: Member, space: SpacePolicy) -> None:
         self._member = member
@@ -85,7 +89,10 @@ class FlushTiming:
         return FlushReason.STORE if store.jobs.wants_flush(has_time=has_time, worth_bytes=worth_bytes) else None
 
     def note_begin(self, reason: FlushReason) -> None:
-        """Call this before the store begins the flush. Any reason but a replica's own memory is common to all."""
+        """Record the start of a flush, before the store begins it.
+
+        Only a flush for the replica's own memory staggers it, because all other reasons apply to every replica.
+        """
         store = self._member.store
         is_own = reason is FlushReason.OWN_SHARE or store.memory_bytes > store.jobs.memtable_limit_bytes
         self._phase = Phase.STAGGERED if is_own else Phase.IN_STEP

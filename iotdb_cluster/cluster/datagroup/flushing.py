@@ -54,7 +54,10 @@ class Flusher:
         is_fence_up: Callable[[], bool],
         splits: Callable[[GroupId], Mapping[str, BucketSplit]],
     ) -> None:
-        """`is_fence_up` returns True while writers wait behind a fence. Then the flush that they need comes first."""
+        """Create the flusher of a replica.
+
+        `is_fence_up` returns True while writers wait behind a fence, and then the flush that they need comes first.
+        """
         self._member = member
         self._sender = sender
         self._is_fence_up = is_fence_up
@@ -91,14 +94,17 @@ class Flusher:
         return self._member.store.health.failed_jobs.flush is not None and self._is_memory_full
 
     def move_refusal(self) -> JobFailed | None:
-        """The error if a job fails that this replica must run as the source of a move. For any thread."""
+        """Return an error if a job that this replica must run as the source of a move is failing. For any thread."""
         store = self._member.store
         if store.health.failed_jobs.flush is not None:
             return self._failure_of("flush")
         return self._failure_of("compaction") if store.health.failed_jobs and store.files.needs_split else None
 
     def _failure_of(self, job: str) -> JobFailed:
-        """The cause may name series that the caller must not see."""
+        """Return the error for a failed job.
+
+        It leaves out the cause, which may name series that the caller must not see.
+        """
         member = self._member
         return JobFailed(
             f"node {member.context.me.identifier} has given up a {job} of data group {member.group}, because it would "
@@ -150,7 +156,7 @@ class Flusher:
         self.run(job, lambda: self._finish(job), is_urgent=is_urgent)
 
     def _refuses_flush(self) -> bool:
-        """True if a flush has failed lately, or does not fit on the disk. Those who wait for it get the error."""
+        """Return True if a flush has failed recently or does not fit on the disk, and fail all who wait for it."""
         failed = self._member.store.health.failed_jobs.flush
         refusal = self._failure_of("flush") if failed is not None and failed.is_paused else self._space.flush_refusal()
         if refusal is None:
@@ -161,25 +167,25 @@ class Flusher:
         return True
 
     def _reclaim(self) -> bool:
-        """True if a job has begun that frees space on a low disk."""
+        """Start a job that frees space on a low disk, if one is due. Return True if it has started."""
         job = self._space.begin_reclaim()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
 
     def _switch_to_tiles(self) -> bool:
-        """True if a job has begun that puts the files of an ordered span into the catalog."""
+        """Start a job that puts the files of an ordered span into the catalog, if one is due. Return True if so."""
         job = self._member.store.ordering.begin_switch()
         if job is not None:
             self.run(job, lambda: self._finish(job))
         return job is not None
 
     def look_for_work(self) -> None:
-        """Compaction has left some files alone for a while, and may take them again."""
+        """Make compaction search again, because files that it had to leave alone are available once more."""
         self._compactions.reopen(*Search)
 
     def waiting_space(self) -> Iterator[WaitingSpace]:
-        """For any thread."""
+        """Yield the disk space that deleted points still take, if the disk is low. For any thread."""
         return self._space.waiting()
 
     def _has_time_to_flush(self) -> bool:
@@ -200,7 +206,10 @@ class Flusher:
         return self._checked_room
 
     def _split_for_fence(self) -> None:
-        """A move that is fenced here waits for these files, so they cannot wait for its end."""
+        """Start to split the files that a move needs while its fence is up in this group.
+
+        The move waits for these files, so the split cannot wait for the end of the move.
+        """
         member = self._member
         if not (
             self._compactions.is_open(Search.URGENT_WORK) and member.store.files.has_splits and member.moves.has_fence
@@ -252,7 +261,7 @@ class Flusher:
         return restrictions
 
     def _must_stop_compaction(self) -> bool:
-        """For the thread of the job."""
+        """Return True if a running compaction must give way. The thread of the job calls this."""
         member = self._member
         if self._optional.must_stop():
             return True

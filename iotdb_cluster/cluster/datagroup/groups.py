@@ -20,10 +20,10 @@ def is_outvoted_follower(member: DataGroupMember) -> bool:
 
 
 class DataGroups:
-    """Changed only in a turn, read by any thread."""
+    """The replicas of data groups on this node, by group. Only a turn changes them, and any thread may read them."""
 
     def __init__(self, runtime: Runtime, memtable_limit_bytes: int) -> None:
-        """The groups share the memory limit by their use."""
+        """Create an empty collection. The groups will share `memtable_limit_bytes` according to their use."""
         self._runtime = runtime
         self._memtable_limit_bytes = memtable_limit_bytes
         self._members: dict[GroupId, DataGroupMember] = {}
@@ -58,7 +58,7 @@ class DataGroups:
         return member if is_sound or len(member.raft.membership.all_voters) == 1 else None
 
     def note_damage(self, path: str, why: str) -> None:
-        """A data file of this node, `data/GROUP/...`, is damaged. Its group will be repaired."""
+        """Record that the data file at `data/GROUP/...` is damaged, so that its group gets repaired."""
         member, name = self._owner_of(path)
         if member is not None:
             member.store.health.note_damage(name, why)
@@ -89,7 +89,7 @@ class DataGroups:
             self._share_memory()
 
     def _share_memory(self) -> None:
-        """Each group may fill what the others leave free, and at least an equal share.
+        """Divide the memory limit: each group may fill what the others leave free, and at least an equal share.
 
         So once the node's memory is full, the groups that have more than an equal share flush. Often one group gets all
         writes. With all the memory, it writes fewer and larger files, which need fewer compactions.

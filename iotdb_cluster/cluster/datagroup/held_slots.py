@@ -35,7 +35,10 @@ from iotdb_cluster.types.plans import (
 
 
 class HeldSlots:
-    """`states` is immutable, so any thread may read it. `bootstrapped` are the slots of a new group."""
+    """Tracks the slots of one data group, and checks that a plan touches only slots that the group serves.
+
+    `states` is immutable, so any thread may read it. `bootstrapped` are the slots of a new group.
+    """
 
     def __init__(
         self, bootstrapped: Iterable[Slot], has_database: Callable[[str], bool], databases: Callable[[], list[str]]

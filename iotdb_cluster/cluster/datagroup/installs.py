@@ -26,7 +26,10 @@ from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 
 
 def digest_of(install: GroupStep) -> bytes:
-    """Tells installs of one move apart. Each replica of the source has the same points in different files."""
+    """Return a digest that tells the installs of one move apart.
+
+    They can differ, because each replica of the source has the same points in different files.
+    """
     return hashlib.sha256(install.content).digest()
 
 
@@ -37,7 +40,7 @@ class LoggedInstall:
 
 
 class LoggedInstalls:
-    """Follows the log in turns. Any thread may read it."""
+    """The install entries that are now in a replica's log. Turns keep it up to date, and any thread may read it."""
 
     def __init__(self, log: RaftLog) -> None:
         self._log = log
@@ -67,7 +70,7 @@ class LoggedInstalls:
 
     @property
     def least_format(self) -> int:
-        """The format that these entries need. Their kind does not show it."""
+        """The lowest format that can read these entries. Their entry kind does not show it."""
         return 0 if all(each.step.names_files for each in self._installs) else Feature.OWN_INSTALLS.first_format
 
     def has_move(self, move: int) -> bool:

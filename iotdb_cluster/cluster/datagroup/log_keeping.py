@@ -156,7 +156,7 @@ class LogKeeper:
         return min([upto, *(index for index in positions if index >= last_install and self._fits_memory(index))])
 
     def _add_to_archive(self, first: LogIndex, last: LogIndex) -> None:
-        """Each file has the entries of one append."""
+        """Copy a range of entries from the log to the archive, with the entries of one append in each file."""
         entries, settings = self._member.raft.log, self._member.context.settings
         while first <= last:
             batch = entries.entries_within(
@@ -172,7 +172,10 @@ class LogKeeper:
             self.archive.drop_up_to(awaited)
 
     def _has_room_for(self, new_bytes: int) -> bool:
-        """The archive takes at most half of the room that it may use, so that merges and copies find the rest."""
+        """Return True if the archive may grow by `new_bytes`.
+
+        It takes at most half of the disk space that it may use, so that merges and copies find the rest.
+        """
         return self.archive.bytes_after(0) + 2 * new_bytes <= self._member.room.archive_room_bytes()
 
     @property
@@ -182,11 +185,14 @@ class LogKeeper:
 
     @property
     def _kept_after(self) -> LogIndex:
-        """This member has all entries after this one, in its archive or in its log."""
+        """The index after which this member has all entries, in its archive or in its log."""
         return self.archive.first_index - 1 if self._is_archive_usable else self._member.raft.log.snapshot.index
 
     def _follower_positions(self) -> list[LogIndex]:
-        """The last entry of each follower that the kept entries can still bring up to date. None unless leading."""
+        """Return the last index of each follower that the kept entries can still bring up to date.
+
+        The list is empty unless this member leads.
+        """
         raft = self._member.raft
         if raft.is_leader and self._presumed.term != raft.term:
             # A new leader knows nothing of a follower that is off. That follower may need all that is kept now.

@@ -77,7 +77,7 @@ class NodeHooks:
 
 
 class CreationOutdated(NotLeader):
-    """A database that the plans would create here was dropped or spread while they were prepared.
+    """The refusal of plans that would create a database which was dropped or spread while they were prepared.
 
     They had no effect. The sender repeats them as after a change of the leader, so they are prepared again.
     """
@@ -175,11 +175,11 @@ class DataGroupMember(RaftMember):
         return self._hooks.series_room.allowance(() if membership is None else membership.members)
 
     async def _propose_prepared(self, prepared: Prepared, deadline: Deadline) -> list[Outcome]:
-        """Propose payloads. They create and delete databases in the order of the meta log.
+        """Propose the prepared payloads, so that they create and delete databases in the order of the meta log.
 
-        The meta group deletes a database first. This node applies that before it proposes the deletion here, and
-        it proposes a creation only while its generation lives. So a creation never follows the deletion. A leader
-        of an earlier term cannot append any more, and a leader of a later term asks the meta group again.
+        The meta group deletes a database first. This node applies that before it proposes the deletion here, and it
+        proposes a creation only while its generation lives. So a creation never follows the deletion. A leader of an
+        earlier term cannot append any more, and a leader of a later term asks the meta group again.
         """
         term, created = self.raft.term, prepared.databases
         if created or prepared.deletes_database:
@@ -231,7 +231,10 @@ class DataGroupMember(RaftMember):
         return True
 
     def _outruns_flush(self, request: AppendRequest) -> Busy | None:
-        """A follower that catches up gets entries faster than it flushes them. Its memory would grow without limit."""
+        """Return a refusal if this follower is catching up, and its flushes have fallen behind.
+
+        It gets entries faster than it flushes them, so its memory would otherwise grow without limit.
+        """
         is_catching_up = request.prev.index + len(request.entries) < self.raft.known_commit_index
         if is_catching_up and self.store.is_flush_behind:
             return Busy("this member catches up, and must flush its memory first")
@@ -299,7 +302,10 @@ class DataGroupMember(RaftMember):
         self._archive_sender.send(to, at_least)
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
-        """The leader's log continues where this one ended, so this member needs no snapshot."""
+        """Take note of newly saved entries: their installs, and the format that they need.
+
+        They continue this member's log, so the files of an unfinished snapshot are discarded.
+        """
         self._hooks.receiver.discard_pulled(self)
         self.installs.add(entries)
         self._hooks.require_format(max(format_of(entries), self.installs.least_format))

@@ -1,4 +1,4 @@
-"""The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
+"""Carries out one replica's part in the moves of slots (docs/internals/moves.md, "Moving slots")."""
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -56,7 +56,7 @@ class GroupMoveState:
         flush: Callable[[], None],
         install_wanted: Callable[[GroupStep], None],
     ) -> None:
-        """`install_wanted` is called for an install entry whose files are not here yet."""
+        """Create the state of one replica. `install_wanted` is called for an install whose files are not here yet."""
         self._member = member
         self._slots = slots
         self._sender = sender
@@ -73,7 +73,10 @@ class GroupMoveState:
         """Until then, a leader waits for its followers to take the entry `_last_install`."""
 
     def refusals(self, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
-        """The plans that must wait for a move, by position. This saves entries without an effect. For any thread."""
+        """Return the refusals of the plans that must wait for a move, by position.
+
+        Refusing them early keeps entries without an effect out of the log. For any thread.
+        """
         if self._slots.is_untouched and not any(data[:1] == _IN_SLOTS for data in plans):
             return {}
         # Use one state for all plans. Otherwise a later row of a series could be accepted, but not an earlier one.
@@ -145,7 +148,10 @@ class GroupMoveState:
         self._note_undecided(step)
 
     def _note_undecided(self, fence: GroupStep) -> None:
-        """The target may get only one side of a dispute, and then knows nothing of it."""
+        """Write a note for each disputed database that a move takes away.
+
+        The target may get only one side of the dispute, and then knows nothing of it.
+        """
         member, history = self._member, self._member.store.history
         for database, verdict in history.disputes.verdicts.items():
             is_moved = database in self._slots.in_slots(fence.slots)

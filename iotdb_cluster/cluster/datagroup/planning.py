@@ -292,7 +292,7 @@ class Planner:
         return prepared.add(plan, data)
 
     def _prepare_listed(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
-        """Like `_prepare_block`, but raise `BlockMustBeSplit` if a list cannot have this block."""
+        """Prepare one block of a list. Raise `BlockMustBeSplit` if a list cannot have this block."""
         found = self._prepare_block(plan, data, prepared)
         if found.plan is None or found.refusals or (found.creations and plan.database == paths.ROOT):
             raise must_be_divided()
@@ -308,7 +308,10 @@ class Planner:
             return self._budget(prepared).limited(self._typed_block(plan))
 
     def _typed_block(self, plan: BlockPlan) -> PreparedBlock:
-        """The first value decides the type of a new series, unless its field was widened in the other devices."""
+        """Convert the values of a block to the types of their series, and plan the missing series.
+
+        The first value decides the type of a new series, unless its field was widened in the other devices.
+        """
         known = self.known_series(plan.block.devices)
         planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
         block = planner(plan, known, auto_create=self.auto_create).prepare()
@@ -421,7 +424,10 @@ class Planner:
 
 
 def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) -> Plan:
-    """Only a delete with `named` is recorded as exact. So from format 9 on, those of the 2020 interface get it, too."""
+    """Return a delete with `named` set, if the format allows it.
+
+    Only such a delete is recorded as exact, so from format 9 on, the deletes of the 2020 interface get the field, too.
+    """
     if plan.named is not None:
         Pattern.of_statement(plan.named.pattern)
         return plan
@@ -431,7 +437,10 @@ def _with_named_series(plan: DeletePlan | DeleteTimeseriesPlan, plan_kind: int) 
 
 
 def _needs_room(plan: Plan) -> bool:
-    """False for the plans that make room. Expiry also opens an empty database, by a plan that creates no series."""
+    """Return True if a plan needs disk space, so that a full disk refuses it.
+
+    Plans that free space do not. Nor does the plan without series by which expiry opens an empty database.
+    """
     if isinstance(plan, CreateSeriesPlan):
         return bool(plan.measurements)
     return not isinstance(plan, _DELETES)
@@ -453,7 +462,7 @@ def check_first(data: bytes) -> None:
 
 
 def _block_of_row(plan: InsertPlan) -> Block:
-    """Raises `ValueRefused`."""
+    """Return a block with the text values of a single row, and a placeholder timestamp. Raise `ValueRefused`."""
     device, names = names_of(plan)
     if len(plan.values) != len(names):
         raise ValueRefused(f"{device}: {len(names)} measurements, but {len(plan.values)} values")

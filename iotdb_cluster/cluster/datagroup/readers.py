@@ -1,4 +1,4 @@
-"""Readers that other nodes have opened here, until `endQuery`, the end of the data, or an idle limit."""
+"""Keeps the readers that other nodes have opened here, until `endQuery`, the end of the data, or an idle limit."""
 
 import itertools
 import threading

@@ -61,7 +61,7 @@ def _protects_expiry_wait(context: Context) -> bool:
 
 
 def _plan_kind(entry: Entry) -> bytes:
-    """The type byte of an entry's plan. It is empty for any other entry."""
+    """Return the type byte of an entry's plan, or empty bytes if the entry has no plan."""
     if entry.kind not in PLAN_FORMATS:
         return b""
     try:
@@ -134,7 +134,7 @@ class DiskRoom:
         return self._context.clock.now_ms() < self._full_until_ms.get(peer, 0)
 
     def note_full(self, peer: NodeId) -> None:
-        """Another member has reported less free space than its reserve. For any thread."""
+        """Record that another member has reported less free space than its reserve. For any thread."""
         self._full_until_ms[peer] = self._context.clock.now_ms() + REPORT_VALID_MS
 
     def note_leader_commit(self, index: LogIndex, now_ms: int) -> None:
@@ -165,9 +165,10 @@ class DiskRoom:
         return DiskNearlyFull(f"{self._free_bytes // MIB} MB are free: this member refuses inserts from its leader")
 
     def _refuses_for_memory(self, request: AppendRequest) -> bool:
-        """A follower takes inserts only if the group cannot commit them without it, because reads would stop, too.
+        """Return True if this follower, whose flushes fail, refuses the inserts of a request.
 
-        These are few: the leader refuses further writes once it has heard that its quorum is full.
+        It takes them only if the group cannot commit them without it, because reads would stop, too. Such inserts are
+        few: the leader refuses more writes once it has heard that its quorum is full.
         """
         if _INSERTS.isdisjoint(map(_plan_kind, request.entries)):
             return False
@@ -188,7 +189,7 @@ class DiskRoom:
         return self.spare_bytes() < 0 and raft.last_id.index < self._leader_commit
 
     def bytes_to_catch_up(self) -> int:
-        """What a follower may write to get the deletions of its leader.
+        """Return how many bytes a follower with a full disk may write in order to get its leader's deletions.
 
         Of the lower half of the reserve, or of what other programs have left of it, one half stays free for the flush
         that will carry these deletions out.
@@ -199,7 +200,7 @@ class DiskRoom:
         return max(0, free_bytes - floor_bytes)
 
     def bytes_for_smaller_snapshot(self) -> int:
-        """What a follower may write for a snapshot that is smaller than its own files.
+        """Return how many bytes a follower may write for a snapshot that is smaller than its own files.
 
         Inserts may have used up `bytes_to_catch_up` long before. No flush must follow a snapshot, so it may also take
         most of the space that was kept for one. But like any copy, it must not end the wait of an expiry.
@@ -210,7 +211,7 @@ class DiskRoom:
         return max(0, free_bytes - max(MIB, free_bytes // 4))
 
     def reclaim(self) -> Reclaim | None:
-        """Which files to write again for the space of their deleted points. None unless the disk is low."""
+        """Return the rule for rewriting files to free the space of deleted points, or None unless the disk is low."""
         free_bytes = self.free_bytes()
         if free_bytes >= self._floors.low_bytes:
             return None

@@ -41,7 +41,7 @@ class SeriesRoom:
     """The memory that this node and the others have left for series. For any thread."""
 
     def __init__(self, context: Context, used_bytes: Callable[[], int]) -> None:
-        """`used_bytes` returns the memory of the series of all replicas on this node, and of the tag keys."""
+        """Create the record. `used_bytes` returns the memory of all series and tag keys on this node."""
         self._context = context
         self._used_bytes = used_bytes
         self._leads: dict[NodeId, int] = {}
@@ -52,14 +52,17 @@ class SeriesRoom:
 
     @property
     def spare_bytes(self) -> int:
-        """It is negative above the limit."""
+        """The memory that this node has left for series. It is negative above the limit."""
         return self._context.settings.series_memory_limit_mb * MIB - self._used_bytes()
 
     def note_peer(self, peer: NodeId, spare_bytes: int) -> None:
         self._leads[peer] = spare_bytes - self.spare_bytes
 
     def allowance(self, members: Iterable[NodeId]) -> Allowance:
-        """The smallest member decides, because it must take whatever the others commit."""
+        """Return the memory that new series may take in a group.
+
+        The member with the least memory left decides, because it must take whatever the others commit.
+        """
         me = self._context.me
         lead, tightest = min([(0, me.identifier), *[(self._leads[id_], id_) for id_ in members if id_ in self._leads]])
         node = self._context.address_book.find(tightest)
@@ -119,7 +122,10 @@ class SeriesBudget:
 
 
 def too_many_series(node: str) -> TooManySeries:
-    """The writer may not see other databases, so the message does not name the paths that take the memory."""
+    """Return the refusal of new series.
+
+    It does not name the paths that take the memory, because the writer may not be allowed to see other databases.
+    """
     return TooManySeries(
         f"too many series: new ones would exceed series_memory_limit_mb on {node}. 'iotdb-cluster status' "
         "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit. "

@@ -61,7 +61,7 @@ T = TypeVar("T")
 
 
 class Member(Protocol):
-    """What all parts of a `DataGroupMember` may use of it. Some parts extend this."""
+    """The view of a `DataGroupMember` that all its parts may use. Some parts extend this protocol."""
 
     context: Context
     group: GroupId
@@ -79,7 +79,7 @@ class Member(Protocol):
         """The format that all nodes read."""
 
     def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
-        """For a call by which this leader sends entries or a snapshot."""
+        """Return the progress callback for a call in which this leader sends entries or a snapshot."""
 
     def may_copy_in_steps(self, offered: EntryId) -> bool:
         """True if this replica may become incomplete for a snapshot. In a turn."""
@@ -101,7 +101,7 @@ def _disputed_ranges(member: Member) -> tuple[DisputedRange, ...]:
 
 
 def other_members(context: Context, group: GroupId, offer: RemoteHistory) -> list[Helper]:
-    """The helpers for the offer of a store: the voters at its entry, except for its node and this one."""
+    """Return the helpers for the offer of a store: the voters at its entry, except for its source and this node."""
     if not offer.unknown:
         return []
 
@@ -145,7 +145,7 @@ def file_snapshots(
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A follower did not take the last `count` snapshots. The next one is sent after `retry_at_ms`."""
+    """The record that a follower has refused the last `count` snapshots. The next one is sent after `retry_at_ms`."""
 
     reason: str
     count: int
@@ -298,11 +298,11 @@ class SnapshotReceiver:
         self._waiting_for_room: set[GroupId] = set()
 
     def reports(self) -> dict[NodeId, SnapshotReport]:
-        """For any thread."""
+        """Return the progress of each unfinished snapshot or repair, by the header of its group. For any thread."""
         return {NodeId(group): copy for group, copy in self._copies.copy().items()}
 
     def note_copy(self, group: GroupId, report: SnapshotReport) -> None:
-        """The progress of a snapshot or a repair. For any thread."""
+        """Record the progress of a snapshot or a repair. For any thread."""
         if report.lacks_room and group not in self._waiting_for_room:
             needed_mb = -(-report.needed_bytes // MIB)
             log.warning("snapshot_waits_for_room", group=group, reason=f"a copy needs {needed_mb} MB more: make room")
@@ -313,7 +313,7 @@ class SnapshotReceiver:
             self._copies[group] = report
 
     def forget(self, group: GroupId) -> None:
-        """The member needs no snapshot any more, or was dropped."""
+        """Drop the progress report of a member that no longer needs a snapshot, or was dropped."""
         self._copies.pop(group, None)
         self._waiting_for_room.discard(group)
 
@@ -368,7 +368,10 @@ class SnapshotReceiver:
                 self.discard_pulled(member)  # the missing entries may have come by the log meanwhile
 
     def _give_way(self, member: Member) -> None:
-        """Two copies that lack room may each have staged files in the room that the other one needs."""
+        """Discard this member's staged files if another copy on this node also lacks disk space.
+
+        Otherwise each copy could hold the space that the other one needs.
+        """
         if any(copy.lacks_room for header, copy in self.reports().items() if header != NodeId(member.group)):
             for name in member.store.snapshots.staged():
                 member.store.snapshots.discard_staged(name)
@@ -400,7 +403,10 @@ class SnapshotReceiver:
             await self._wait_for_removals()
 
     async def _wait_for_removals(self) -> None:
-        """The next step needs the room of the replaced files. Their removal is ahead of this task in the queue."""
+        """Wait until the replaced files are removed, because the next step needs their disk space.
+
+        Their removal is ahead of this task in the queue.
+        """
         removed: Pending[None] = Pending()
 
         def note_removed() -> None:

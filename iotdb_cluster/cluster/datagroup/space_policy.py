@@ -20,7 +20,11 @@ RECLAIM_CHECK_MS = 2_000
 
 
 class SpacePolicy:
-    """A job that fills the disk would stop the node, and again after each start. One that frees space comes early."""
+    """Decides which flushes fit on the disk, and when to rewrite files to free space.
+
+    A job that fills the disk would stop the node, and again after each start, so it is refused. A job that frees space
+    runs early.
+    """
 
     def __init__(self, member: Member, clock: Clock) -> None:
         self._member = member
@@ -38,7 +42,7 @@ class SpacePolicy:
         )
 
     def worthwhile_bytes(self, flushed_at_ms: int) -> int | None:
-        """How much disk an early flush must free to be worth it. None if it might fill the disk."""
+        """Return how many bytes an early flush must free to be worthwhile, or None if it might fill the disk."""
         room, store = self._member.room, self._member.store
         if self._bytes_missing_for_flush():
             return None

@@ -100,7 +100,11 @@ class SparsePlanner(BasePlanner):
                 self._refuse(np.array([cell]), error)
 
     def _refuse_impossible_series(self, firsts: Positions, new_cells: Positions, new_series_of: Positions) -> None:
-        """`firsts` has a cell of each new series. `new_series_of` has a position in it for each of `new_cells`."""
+        """Refuse the values of new series that cannot be created.
+
+        `firsts` has one cell of each new series, and `new_series_of` has a position in `firsts` for each of
+        `new_cells`.
+        """
         devices = map(self._block.devices.__getitem__, self._device_of[firsts].tolist())
         names = map(self._cells.names.__getitem__, self._cells.name_of[firsts].tolist())
         errors = list(map(self._refusal_of, devices, names))
@@ -119,7 +123,10 @@ class SparsePlanner(BasePlanner):
         return self._block.devices[self._device_of[cell]], self._cells.names[self._cells.name_of[cell]]
 
     def _creations_for(self, firsts: Positions) -> tuple[CreateSeriesPlan, ...]:
-        """`firsts` has the first value of each new series, sorted by device and name."""
+        """Return the plans that create the new series.
+
+        `firsts` has the first value of each, sorted by device and name.
+        """
         cells, rules = self._cells, self._block.rules
         fields = list(zip(cells.name_of[firsts].tolist(), cells.kind_of[firsts].tolist(), strict=True))
         places = self._device_of[firsts]

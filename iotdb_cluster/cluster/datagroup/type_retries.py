@@ -1,4 +1,4 @@
-"""Writes rows again whose series was created with another type, or widened, between their planning and their entry."""
+"""Retries rows whose series got another type, by a creation or a widening, between their planning and their entry."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import cast

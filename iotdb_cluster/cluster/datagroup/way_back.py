@@ -40,7 +40,7 @@ class Way(Enum):
 
 @dataclass(slots=True)
 class _Return:
-    """What the leader has seen when it began to choose for a follower, and its choice so far."""
+    """The state of one follower's return: what the leader saw when it began to choose a way, and its choice so far."""
 
     term: Term
     match_index: LogIndex
@@ -51,7 +51,11 @@ class _Return:
     way: Way = Way.UNDECIDED
 
     def goes_on(self, term: Term, progress: Progress, now_ms: int) -> bool:
-        """False if the follower has caught up, installed a copy or been away since. The choice is outdated then."""
+        """Return True if this is still the same return.
+
+        The choice is outdated if the term has changed, or if the follower has caught up, installed a copy or been away
+        since.
+        """
         if term != self.term or progress.match_index != self.match_index:
             return False
         if self.way is Way.COPY:
@@ -60,7 +64,10 @@ class _Return:
 
 
 class WayChooser:
-    """A copy only saves bytes here. So whatever keeps it from working, the log serves. For use in a turn."""
+    """Chooses whether a returning follower gets archived entries or a snapshot.
+
+    A snapshot only saves bytes here, so if anything keeps it from working, the entries are sent. For use in a turn.
+    """
 
     def __init__(self, member: Member, sender: SnapshotSender) -> None:
         self._member = member

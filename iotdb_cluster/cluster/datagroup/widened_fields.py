@@ -51,7 +51,10 @@ def with_created(known: DeviceKinds, devices: Sequence[str], creations: Iterable
 
 
 def _as_widened_in(kinds: Kinds, new: Measurement) -> Measurement | None:
-    """None unless all series of this name have one wider type, and at least one got it by a widening."""
+    """Return a new series with the wider type that its namesakes in other devices have.
+
+    Return None unless all of them have the same wider type, and at least one got it by a widening.
+    """
     namesakes = [kind[new.name] for kind in kinds if new.name in kind]
     if not any(former_types(each.data_type, each.props) for each in namesakes):
         return None

@@ -1,1 +1,1 @@
-"""Data files on their way from one place to another."""
+"""Copies data files between nodes, for snapshots, repairs, moves and backups."""

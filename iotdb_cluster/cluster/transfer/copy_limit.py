@@ -9,11 +9,14 @@ APPLIED_BYTES_PER_MS = 10_000
 
 
 class CopyDeclined(RequestError):
-    """The log is the better way. No file was fetched."""
+    """The refusal of a snapshot because the missed log entries are the better way. No file was fetched."""
 
 
 class CopyLimit:
-    """`log_bytes` is the size of those entries. With 0, there is no other way, and so no limit."""
+    """Declines a snapshot that costs more than the missed log entries, whose size is `log_bytes`.
+
+    With 0, the leader no longer has these entries, so there is no limit.
+    """
 
     def __init__(self, clock: Clock, log_bytes: int) -> None:
         self._clock = clock
@@ -21,7 +24,10 @@ class CopyLimit:
         self._deadline = Deadline.after(clock, LEAST_COMPARISON_MS + log_bytes // APPLIED_BYTES_PER_MS)
 
     async def check_time(self) -> None:
-        """Without saved checksums, both sides would read years of files to spare a few seconds of entries."""
+        """Raise `CopyDeclined` if comparing the files has taken too long.
+
+        Without saved checksums, both sides would read years of files to spare a few seconds of entries.
+        """
         if self._log_bytes and self._deadline.has_passed(self._clock.now_ms()):
             raise CopyDeclined(f"comparing the files takes longer than the {self._log_bytes:,} bytes of missed entries")
 
@@ -32,6 +38,9 @@ class CopyLimit:
             )
 
     def check_replaced(self, *, has_only_copies: bool) -> None:
-        """No saved byte is worth files whose points the source may lack. The entries would leave them in use."""
+        """Raise `CopyDeclined` if the copy concerns files whose points the source may lack.
+
+        The log entries would leave these files in use, which matters more than any saved bytes.
+        """
         if self._log_bytes and has_only_copies:
             raise CopyDeclined("the copy would replace files of disputed, damaged or lost times")

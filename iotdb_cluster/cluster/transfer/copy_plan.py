@@ -1,10 +1,16 @@
 """Decides which files a copy keeps, and which it fetches (docs/internals/storage.md, "Copies").
 
-Snapshots, repairs, moves and backups all plan with this. The result has exactly the visible points of the offer,
-whatever the receiver has held before: it keeps files only if their checksum or their key equals the source's. So the
-plan need not know what has happened to the points meanwhile, nor which of the two replicas is ahead.
+Replicas have the same points in different files, so files cannot be compared by name or by bytes. Instead, the plan
+pairs up the *periods* of both sides (sets of files with overlapping time ranges) into the shortest ranges that divide a
+period on neither side. Each such range is kept or fetched whole, because a single foreign file could bring back an
+overwritten value. The local candidates are called *holdings*: the store's files, and files that were fetched earlier or
+left by an earlier node.
 
-The source of a time range is the offer itself, unless `range_sources.py` has chosen a helper for it.
+The result has exactly the visible points of the offer, whatever the receiver held before, because files are kept only
+if their checksum or their key equals the source's. So the plan need not know what has happened to the points meanwhile,
+nor which replica is ahead. Snapshots, repairs, moves and backups all use it.
+
+The source of a time range is the offer itself, unless `range_sources.py` has chosen another one for it.
 """
 
 import hashlib
@@ -81,7 +87,7 @@ class CopyPlan:
 
 
 def staged_name(file: DataFile) -> str:
-    """The name of a fetched file until the copy is installed. It is the same in the next offer of that replica."""
+    """Return the name of a fetched file until the copy is installed. It stays the same in that replica's next offer."""
     text = f"{file.database} {file.version} {file.digest.hex()}"
     return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest() + ".parquet"
 
@@ -176,7 +182,7 @@ class _DatabasePlanner:
         return served
 
     async def _ranges_of(self, run: OfferedRun) -> list[_PlannedRange]:
-        """The periods that the receiver's own store serves are chosen at once."""
+        """Return a planned range for each period of a run. Periods of the receiver's own store are chosen at once."""
         if not run.offer.is_own:
             return [_PlannedRange(each.first, each.last, each, run) for each in run.periods]
         for period in await run.offer.periods_with_files(self.database, run.periods):
@@ -249,7 +255,10 @@ class _DatabasePlanner:
         return True
 
     async def _may_be_rewritten(self, pair: Pair[Period, _PlannedRange]) -> bool:
-        """False if the source has probably just added rows to a range. Reading it would only delay the fetch."""
+        """Return True if the source may have the same points of a range in other files, so a comparison may pay off.
+
+        If it has probably just added rows, reading the range would only delay the fetch.
+        """
         if pair.other[-1].last > pair.own[-1].last:
             return False
         wanted = _wanted_in(pair.other)
@@ -295,7 +304,11 @@ class _DatabasePlanner:
         return dict.fromkeys(replace(each, number=0) for each in deletions_of(self.database, deletions))
 
     async def _source_checksum(self, ranges: Sequence[_PlannedRange]) -> Checksum | None:
-        """The source reads periods that it has not read yet. That spares the receiver the room for a second copy."""
+        """Return the source's checksum of some ranges, or None if it cannot be had.
+
+        The source reads the periods that it has not read yet, which may spare the receiver the disk space for a second
+        copy.
+        """
         for run, adjacent in _by_run(ranges):
             unread = [each for each in _wanted_in(adjacent) if each.checksum is None]
             if not unread:
@@ -334,7 +347,7 @@ class _DatabasePlanner:
 
 
 def _by_run(ranges: Sequence[_PlannedRange]) -> Iterator[tuple[OfferedRun, list[_PlannedRange]]]:
-    """The wanted ranges, in lists for which one request suffices."""
+    """Group the wanted ranges into lists of which each needs only one request."""
     for run, adjacent in groupby(ranges, key=lambda each: each.run):
         if run is not None:
             yield run, list(adjacent)

@@ -28,14 +28,17 @@ class _ReplacedRange:
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The order that needs the least room. Ranges that shrink come first, and those without old files last."""
+        """The sort key of the order that needs the least disk space.
+
+        Ranges that shrink come first, and those without old files come last.
+        """
         return (0, self.fetched_bytes) if self.fetched_bytes < self.freed_bytes else (1, -self.freed_bytes)
 
 
 class CopySteps:
-    """The way from the content `own` to `target`, the manifest of a `CopyPlan`.
+    """Computes the steps that lead from the content `own` to `target`, the manifest of a `CopyPlan`.
 
-    The files in `kept_aside` stay on the disk when the store gives them up, so they free nothing.
+    The files in `kept_aside` stay on the disk when the store drops them, so they free nothing.
     """
 
     def __init__(self, own: Manifest, target: Manifest, kept_aside: Container[DataFile] = ()) -> None:
@@ -51,7 +54,7 @@ class CopySteps:
 
     @property
     def needed_bytes(self) -> int:
-        """The least room with which all ranges can be replaced, one after the other."""
+        """The least free disk space with which all ranges can be replaced, one after the other."""
         needed_bytes = 0
         grown_bytes = 0
         for each in self._in_order:
@@ -60,7 +63,7 @@ class CopySteps:
         return needed_bytes
 
     def with_next_ranges(self, most_bytes: int) -> Manifest:
-        """The step that replaces the next range, and further ones while it fetches at most so many bytes."""
+        """Return the step that replaces the next range, and as many more as fit into `most_bytes` of fetched files."""
         sizes = list(accumulate(each.fetched_bytes for each in self._in_order))
         count = max(1, bisect_right(sizes, most_bytes))
         return self._step(set(self._in_order[:count]))
@@ -88,7 +91,11 @@ class CopySteps:
             )
 
     def _step(self, replaced: Container[_ReplacedRange]) -> Manifest:
-        """The schema is the offer's, because the old one may lack the series of new files. The log entry stays."""
+        """Return the manifest of a step that replaces the given ranges.
+
+        It keeps the old log entry, but takes the offer's schema, because the old schema may lack the series of the new
+        files.
+        """
         databases: list[DatabaseContent] = []
         deletions: list[Deletion] = []
         for database in self._target.databases:

@@ -31,9 +31,10 @@ _UNREADABLE = (Corruption, StorageFailure, FileNotFoundError)
 
 
 class EarlierFiles:
-    """For one attempt to copy into the store of `history`. `on_compared` is called for each period that is read.
+    """Finds and links the usable files of an earlier node, for one attempt to copy into the store of `history`.
 
-    The files may be of a second cluster, so none is taken whose format is later than `cluster_format`.
+    `on_compared` is called for each period that is read. The files may come from a second cluster, so none is taken
+    whose format is later than `cluster_format`.
     """
 
     def __init__(
@@ -51,7 +52,10 @@ class EarlierFiles:
 
     @cached_property
     def _manifests(self) -> dict[str, Manifest]:
-        """By directory. The earlier replica of the same group comes first, because it most likely has its buckets."""
+        """The readable manifests of the earlier stores, by directory.
+
+        The earlier replica of the same group comes first, because it most likely has that group's buckets.
+        """
         manifests: dict[str, Manifest] = {}
         own_group = f"/{self._history.directory}"
         try:
@@ -70,7 +74,10 @@ class EarlierFiles:
         return manifests
 
     def holdings(self, database: str, widened: WidenedSeries) -> Iterator[Holding]:
-        """Their files have the names of fetched ones, because the store may use the original names."""
+        """Yield a holding for each earlier store that has files of a database.
+
+        The files get the names of fetched ones, because the present store may use the original names.
+        """
         for directory, manifest in self._manifests.items():
             listed = [file for each in manifest.databases if each.path == database for file in each.files]
             originals = {
@@ -99,7 +106,11 @@ class EarlierFiles:
             return None  # The period is fetched.
 
     def _is_usable(self, directory: str, file: DataFile) -> bool:
-        """A node often rejoins because of a bad disk, and a checksum of points covers neither index nor statistics."""
+        """Test a whole file, and remember the result.
+
+        A node often rejoins because of a bad disk, and a checksum of points covers neither the index nor the
+        statistics.
+        """
         path, known = f"{directory}/{file.directory_path}", self._history.usable_earlier_files
         is_usable = known.get(path)
         if is_usable is None:
@@ -114,7 +125,7 @@ class EarlierFiles:
         return is_usable
 
     def link(self, file: DataFile, target: str) -> None:
-        """Give a file of a holding a further name. Raise `Busy` if that fails. The next attempt then fetches it."""
+        """Hard-link a file of a holding to `target`. Raise `Busy` if that fails, and the next attempt will fetch it."""
         directory, original = self._paths[file.database, file.digest]
         path, known = f"{directory}/{original.directory_path}", self._history.usable_earlier_files
         if not self._is_usable(directory, original):

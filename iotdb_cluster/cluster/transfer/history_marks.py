@@ -1,4 +1,7 @@
-"""Digests of the older history of an offer. Up to a mark that two offers share, no period needs a comparison."""
+"""Computes *marks*, which are digests of an offer's history up to some time.
+
+Up to a mark that two offers share, no period needs to be compared.
+"""
 
 import hashlib
 import json
@@ -22,7 +25,10 @@ _TIME_ORDER = attrgetter("min_time", "digest")
 
 
 def marks_of(database: DatabaseContent, all_deletions: Sequence[Deletion]) -> Iterator[HistoryMark]:
-    """The last mark covers the whole database. No file has times on both sides of a mark."""
+    """Yield the marks of a database, oldest first.
+
+    The last one covers the whole database, and no file has points on both sides of a mark.
+    """
     files = sorted(database.files, key=_TIME_ORDER)
     deletions = deletions_of(database.path, all_deletions)
     reach = list(accumulate([file.max_time for file in files], max))

@@ -60,7 +60,7 @@ class OfferedHistory:
         """For each database, its periods from some time on."""
 
     def head(self, number: int, node: Node, directory: str, widened: WidenedSeries = NONE_WIDENED) -> OfferHead:
-        """The message that begins the offer with this number."""
+        """Return the message that opens the offer with this number. It has everything but the list of files."""
         databases = tuple(replace(database, files=()) for database in self._manifest.databases)
         without_files = replace(self._manifest, databases=databases).encode()
         series = sorted((device, *key) for device, keys in widened.of_device.items() for key in keys)
@@ -71,7 +71,7 @@ class OfferedHistory:
         return OfferHead(number, encode_node(node), directory, without_files, wide, marks, unknown=self._unknown)
 
     def page(self, request: PeriodsRequest) -> PeriodsPage:
-        """Raise `FileDamaged` if a period cannot be read for its checksum."""
+        """Return one page of the requested periods. Raise `FileDamaged` if one cannot be read for its checksum."""
         periods, checksums = self._periods_of(request.database, request.first)
         begin = bisect_left(periods, request.first, key=_FIRST)
         end = bisect_right(periods, request.last, key=_FIRST)

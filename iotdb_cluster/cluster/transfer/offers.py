@@ -21,7 +21,7 @@ OFFER_MAX_COUNT = 64
 
 @dataclass(slots=True, eq=False)
 class Offer:
-    """Readable files. Reading any of them extends the offer.
+    """A set of files that other nodes may read for a limited time. Reading any of them extends that time.
 
     Invariant: `release` is called once, when the offer has ended and no read of it is running.
     """
@@ -39,7 +39,10 @@ class Offer:
 
 
 class OfferedFiles:
-    """Offers end when they are withdrawn, or after `idle_ms` without a read. Thread-safe."""
+    """Keeps the open offers of this node, and serves their files and lists of periods.
+
+    An offer ends when it is withdrawn, or after `idle_ms` without a read. Any thread may call it.
+    """
 
     def __init__(
         self,
@@ -49,7 +52,10 @@ class OfferedFiles:
         note_damage: Callable[[str, str], None] = lambda path, why: None,
         data_file_at: Callable[[str], DataFile | None] = lambda path: None,
     ) -> None:
-        """`note_damage` is called with the path of a damaged file. `data_file_at` finds the checksums of a path."""
+        """Create an empty set of offers.
+
+        `note_damage` is called with the path of a damaged file, and `data_file_at` finds the checksums of a path.
+        """
         self._data_file_at = data_file_at
         self._note_damage = note_damage
         self._disk = disk

@@ -24,7 +24,10 @@ Read = Callable[[int], Awaitable[bytes]]
 
 
 class ArrivedDamaged(MalformedInput):
-    """A file that was pulled from its start differs from the offered size or checksums. The copy was deleted."""
+    """The error for a file that differs from its offered size or checksums, although it was pulled from its start.
+
+    The local copy has been deleted.
+    """
 
 
 def is_damage(error: RequestError) -> bool:
@@ -53,7 +56,7 @@ class RateLimit:
 
 @dataclass(frozen=True, slots=True)
 class SpaceLimit:
-    """Ends a pull that seemed to fit, when other writes take its room, or a quota refuses it."""
+    """Ends a pull that seemed to fit, if other writes take its disk space or a quota refuses it."""
 
     disk: Disk
     least_free_bytes: int

@@ -1,8 +1,16 @@
 """Chooses the replica that serves each time range of a copy (docs/internals/storage.md, "Unknown ranges").
 
-One offer fixes the index, the schema and the slots, and serves all times that it can vouch for. For the others, the
-receiver asks *helpers*: its own store, and other members. They stand at other indexes, so each range needs a proof that
-it has the points of the offer. `tests/models/partial_copy.py` searches these rules.
+One offer fixes the log index, the schema and the slots of a copy. But its replica may be damaged or outvoted in some
+time ranges, which the offer names as *unknown*. For these, the receiver asks *helpers*: its own store, and the other
+members. A helper is usually at another log index, so it may serve a range only with a proof that it has the points that
+the offer should have there. The proof is the same entry, a record that no entry in between has changed the range, or an
+equal saved checksum.
+
+For example, the leader offers entry 900 with Monday damaged, and a helper is at entry 950. If entries 901 to 950 only
+wrote to Friday, the helper serves Monday.
+
+In a disputed range, the receiver keeps its own points if the range is unchanged, because only a person may decide a
+dispute. `tests/models/partial_copy.py` searches these rules.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -29,7 +37,7 @@ Helper = Callable[[], Awaitable[RemoteHistory]]
 
 
 class RangeUnavailable(FileDamaged):
-    """No replica that responds can serve a time range."""
+    """The error for a time range that none of the responding replicas can serve."""
 
     @classmethod
     def of(cls, unknown: UnknownRange) -> "RangeUnavailable":
@@ -62,7 +70,10 @@ _OfferedRange = _OfferedPeriod | UnknownRange
 
 @dataclass(slots=True)
 class DatabaseSources:
-    """The replicas that serve one database. Where no helper serves an unknown range, the offer's periods remain."""
+    """The chosen sources of one database, by time range.
+
+    An unknown range that no helper serves keeps the periods of the offer.
+    """
 
     ranges: list[_OfferedRange]
     losses: list[FileLoss] = field(default_factory=list)
@@ -75,7 +86,7 @@ class DatabaseSources:
         return _unknown_in(self.ranges)
 
     def runs(self) -> Iterator[OfferedRun]:
-        """Oldest first."""
+        """Yield the chosen periods, oldest first, in runs of consecutive periods from one offer."""
         numbered = enumerate(_periods_in(self.ranges))
         for _, run in groupby(numbered, key=lambda pair: (id(pair[1].offer), pair[1].position - pair[0])):
             periods = [period for _, period in run]
@@ -84,17 +95,22 @@ class DatabaseSources:
 
 @dataclass(frozen=True, slots=True)
 class OwnSide:
-    """The receiver's own store, with its damaged ranges as unknown ones, and the times at which replicas differ."""
+    """The receiver's side of its disputes: its own store as an offer, and the disputed time ranges by database.
+
+    The offer names only the damaged ranges as unknown.
+    """
 
     offer: RemoteHistory
     disputed: Mapping[str, Sequence[MarkedSpan]]
 
 
 class RangeSources:
-    """Asks each helper at most once, and only while a range is left. It keeps its choices, so all plans agree.
+    """Chooses the source of each time range of one offer.
+
+    It asks each helper at most once, and only while a range is left. It keeps its choices, so that all plans agree.
 
     `is_move` waives the proof. Behind the fence, all replicas have the same points. Before it, any points will do,
-    because the last round compares them again.
+    because the last round of the move compares them again.
     """
 
     def __init__(
@@ -113,7 +129,10 @@ class RangeSources:
         self._chosen: dict[str, DatabaseSources] = {}
 
     async def of_database(self, path: str, first: int = LEAST_TIME) -> DatabaseSources:
-        """The sources from a time on. Only an offer without unknown ranges has marks that allow a later `first`."""
+        """Return the sources of a database from the time `first` on.
+
+        Only an offer without unknown ranges has marks that allow a later `first`.
+        """
         if not self._offer.unknown_in(path) and self._own_side is None:
             return DatabaseSources(await _ranges_of(self._offer, path, first))
         if path not in self._chosen:
@@ -127,7 +146,10 @@ class RangeSources:
         return self._chosen[path]
 
     async def _keep_own_side(self, side: OwnSide, path: str, sources: DatabaseSources) -> None:
-        """Only a person decides a dispute. So the receiver keeps its points there, unless it has missed a change."""
+        """Choose the receiver's own periods in disputed ranges, because only a person may decide a dispute.
+
+        That is not possible where the receiver is damaged, has lost a file, or may have missed a change.
+        """
         kept, offered = self._comparable_database(side.offer, path), self._offer.database(path)
         if kept is None or offered is None:
             return
@@ -177,7 +199,10 @@ class RangeSources:
         sources.losses += losses
 
     def _comparable_database(self, helper: RemoteHistory, path: str) -> DatabaseContent | None:
-        """None unless the helper has the same database, in files that the schema of the offer can read."""
+        """Return the helper's version of a database, or None if it cannot serve it.
+
+        It must be of the same generation, in files that the schema of the offer can read.
+        """
         ours, theirs = self._offer.database(path), helper.database(path)
         if ours is None or theirs is None or ours.generation != theirs.generation:
             return None
@@ -198,7 +223,7 @@ class RangeSources:
     async def _has_equal_checksum(
         self, helper: RemoteHistory, path: str, pair: Pair[_OfferedRange, _OfferedRange]
     ) -> bool:
-        """A replica may have saved the checksums of a range before it was damaged."""
+        """Return True if the helper's points in a range match the checksums that the source saved before its damage."""
         if any(unknown.cause is UnknownCause.OUTVOTED for unknown in _unknown_in(pair.own)):
             return False
         wanted = sum_of(period.summary.checksum for period in _periods_in(pair.own))
@@ -209,7 +234,7 @@ class RangeSources:
 
 
 def at_hand(offer: RemoteHistory) -> Helper:
-    """A helper whose offer is here already."""
+    """Return a helper for an offer that has already been received."""
 
     async def helper() -> RemoteHistory:
         return offer

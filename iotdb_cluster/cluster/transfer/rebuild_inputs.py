@@ -16,10 +16,10 @@ _BOUNDS = attrgetter("series", "min_time", "max_time", "rows")
 async def rebuild_from(
     helper: RemoteHistory, offer: RemoteHistory, damaged: DataFile, checksum: Checksum | None
 ) -> Rebuild | None:
-    """None if the helper cannot vouch for all points that a file of the offer may have had.
+    """Plan the rebuild of a damaged file from a helper's files, or return None if these may lack some of its points.
 
-    `checksum` is that of the points which the file stored, if it is known.
-    The caller must still prove that the times of that file have not changed between both indexes.
+    `checksum` is that of the points which the file stored, if it is known. The caller must still prove that the times
+    of that file have not changed between both indexes.
     """
     path, times = damaged.database, MarkedSpan(damaged.min_time, damaged.max_time)
     ours, theirs = offer.database(path), helper.database(path)

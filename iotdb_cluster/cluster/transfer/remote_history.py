@@ -1,4 +1,4 @@
-"""The receiver's view of another replica's offer. Whatever arrives is checked, so that no period is silently lost."""
+"""The receiver's view of another replica's offer. It validates each page, so that no period is silently lost."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
@@ -40,7 +40,10 @@ Ask = Callable[[Node, bytes], Awaitable[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class RemoteHistory:
-    """A store of another node at the log entry `manifest.covered`. The manifest has everything but the files."""
+    """An offer of a store at the log entry `manifest.covered`, usually from another node.
+
+    The manifest has everything but the files, which are listed in pages on request.
+    """
 
     manifest: Manifest
     node: Node | None
@@ -60,7 +63,7 @@ class RemoteHistory:
 
     @classmethod
     def of(cls, snapshot: bytes, ask: Ask) -> "RemoteHistory":
-        """Take the bytes of `sendSnapshot` or `offerStore`, in any format. Raise `MalformedInput`."""
+        """Decode the bytes of `sendSnapshot` or `offerStore`, in any format. Raise `MalformedInput`."""
         image = decode_data_snapshot(snapshot)
         if not image.extension:
             raise MalformedInput("a data snapshot without a manifest cannot be installed")
@@ -71,7 +74,7 @@ class RemoteHistory:
 
     @classmethod
     def paged(cls, data: bytes, ask: Ask) -> "RemoteHistory":
-        """Take `PAGED_OFFER` and an encoded `OfferHead`. Raise `MalformedInput`."""
+        """Decode `PAGED_OFFER` followed by an `OfferHead`. Raise `MalformedInput`."""
         head = decode_message(OfferHead, data.removeprefix(PAGED_OFFER))
         node = read_all(read_node, "the node of an offer", head.node)
 
@@ -99,7 +102,7 @@ class RemoteHistory:
 
     @classmethod
     def _whole(cls, image: DataSnapshot) -> "RemoteHistory":
-        """Before format 9, the snapshot itself lists all files, and has no checksums."""
+        """Decode a snapshot from before format 9, which lists all files itself and has no checksums."""
         manifest = decode_snapshot(image.extension)
         remote = [file for _, slot in image.slots for file in slot.files]
         node = remote[0].source if remote else None
@@ -115,7 +118,7 @@ class RemoteHistory:
         directory: str,
         checksums_of: Callable[[DatabaseContent], PeriodChecksums] | None = None,
     ) -> "RemoteHistory":
-        """An offer whose list of files is in this process. It has no node."""
+        """Return an offer for a manifest that is already in this process. It has no node."""
         history = OfferedHistory(manifest, checksums_of)
 
         async def get_page(request: PeriodsRequest) -> PeriodsPage:
@@ -135,7 +138,7 @@ class RemoteHistory:
         return [MarkedSpan(each.first, each.last) for each in self.disputed if each.database == database]
 
     def path_of(self, file: DataFile) -> str:
-        """Where `readFile` finds a file of `periods_with_files`."""
+        """Return the path at which `readFile` finds a file of `periods_with_files`."""
         return f"{self.directory}/{file.directory_path}"
 
     async def periods(

@@ -26,7 +26,10 @@ A node may change its release in the middle of a copy. Each release then removes
 
 
 class StagingArea:
-    """It has `parent` to itself. One copy uses it at a time."""
+    """Holds the files fetched from other nodes until they are installed.
+
+    It removes anything else that it finds in `parent`, and only one copy may use it at a time.
+    """
 
     def __init__(self, disk: Disk, parent: str) -> None:
         self._disk = disk
@@ -50,7 +53,10 @@ class StagingArea:
         self._disk.write_durably(f"{self.directory}/{_SOURCE_PREFIX}{source}", record.encode())
 
     def from_other_sources(self, source: NodeId | None) -> Iterator[Manifest]:
-        """The complete files of each source but this one. Its own are found again by their names."""
+        """Yield a manifest of the complete files from each source other than `source`.
+
+        The files from `source` itself are found again by their names.
+        """
         for name in self._disk.list_directory(self.directory):
             if not name.startswith(_SOURCE_PREFIX) or name == f"{_SOURCE_PREFIX}{source}":
                 continue

@@ -1,1 +1,1 @@
-"""The controllers that find damaged files and replace them (docs/internals/storage.md)."""
+"""The controllers that find and repair damaged files, and compare replicas (docs/internals/storage.md)."""

@@ -22,7 +22,7 @@ log = structlog.get_logger()
 
 
 class _Reach(NamedTuple):
-    """When a comparison has begun, and from which time on it has not found a database equal."""
+    """How far a comparison got: when it began, and the first timestamp that it did not find equal."""
 
     at_ms: int
     unconfirmed_from: int | None = None
@@ -30,7 +30,10 @@ class _Reach(NamedTuple):
 
 
 class ComparisonRounds:
-    """A difference stays in the verdict until a comparison with the same member finds its times equal."""
+    """Compares one replica with the other voters of its group, and keeps its verdict up to date.
+
+    A difference stays in the verdict until a comparison with the same peer finds that time range equal.
+    """
 
     def __init__(self, member: DataGroupMember) -> None:
         self._member = member
@@ -41,7 +44,7 @@ class ComparisonRounds:
         """That of all peers and databases together, after the last round in which none was missing."""
 
     def report(self) -> ComparisonReport | None:
-        """For any thread."""
+        """Return the age and the reach of the last complete round, or None before the first. For any thread."""
         reach = self._least_reach
         if reach is None:
             return None
@@ -49,7 +52,10 @@ class ComparisonRounds:
         return ComparisonReport(age_s, reach.unconfirmed_from, reach.database)
 
     async def run(self, peers: Sequence[NodeId], fresh_ms: int, is_stopping: Callable[[], bool]) -> bool:
-        """False if a comparison has failed. One that is younger than `fresh_ms` is repeated only for a dispute."""
+        """Compare each database with each peer, and return False if a comparison has failed.
+
+        A comparison that is younger than `fresh_ms` is repeated only if its database has a dispute.
+        """
         member = self._member
         begun_ms = member.context.clock.now_ms()
         databases = member.store.schema.databases()
@@ -79,7 +85,10 @@ class ComparisonRounds:
     async def _compare(
         self, database: str, peers: Sequence[NodeId], unreachable: set[NodeId], is_stopping: Callable[[], bool]
     ) -> dict[NodeId, Comparison]:
-        """The comparisons that succeed. A peer that does not respond is added to `unreachable`."""
+        """Compare one database with each peer, and return the comparisons that succeed.
+
+        A peer that does not respond is added to `unreachable`.
+        """
         member = self._member
         earlier = self._disputes.verdict_on(database).differences
         is_for_choice = self._disputes.awaits_comparison_for_choice
@@ -118,7 +127,10 @@ class ComparisonRounds:
         self._disputes.record(database, verdict, is_durable=True)
 
     def _keep_aside(self, database: str, spans: Sequence[MarkedSpan]) -> None:
-        """These files may have the only right points. A change of the nodes would drop them."""
+        """Link or copy the files of some time ranges into the directory `damaged`.
+
+        They may have the only right points, and a change of nodes would drop them.
+        """
         member, history = self._member, self._member.store.history
 
         def check_room() -> None:
@@ -136,7 +148,11 @@ class ComparisonRounds:
 
 
 def _new_in(spans: Sequence[MarkedSpan], earlier: Sequence[MarkedSpan]) -> list[MarkedSpan]:
-    """A span that has only grown is not new. That happens at each comparison while its partition is being written."""
+    """Return the spans that overlap none of the `earlier` ones.
+
+    A span that has only grown is not new, because that can happen at each comparison while its partition is being
+    written.
+    """
     known = overlapping(spans, earlier)
     return [span for span in spans if span not in known]
 
@@ -144,7 +160,10 @@ def _new_in(spans: Sequence[MarkedSpan], earlier: Sequence[MarkedSpan]) -> list[
 def _newly_endangered(
     verdict: Verdict, before: Verdict, comparisons: dict[NodeId, Comparison], peer_count: int
 ) -> list[MarkedSpan]:
-    """The times at which this replica may have become the only one on its side. A silent peer may never return."""
+    """Return the time ranges in which this replica may have become the only one on its side.
+
+    A peer that did not respond does not count, because it may never return.
+    """
     new = _new_in(verdict.times, before.times)
     unconfirmed = [span for span in new if not majority_confirms(span, comparisons, peer_count)]
     in_minority = _new_in(verdict.minority_times(peer_count), before.minority_times(peer_count))
@@ -162,7 +181,7 @@ def _least_of(reaches: Sequence[_Reach], now_ms: int) -> _Reach:
 
 
 def difference_reports(member: DataGroupMember) -> Iterator[DifferenceReport]:
-    """For any thread."""
+    """Yield a report for `status` about each database and peer from which a replica differs. For any thread."""
     for database, verdict in sorted(member.store.history.disputes.verdicts.items()):
         for peer, differences in sorted(verdict.differences.items()):
             yield DifferenceReport(

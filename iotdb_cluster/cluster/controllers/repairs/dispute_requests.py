@@ -42,7 +42,10 @@ class _Replacement(NamedTuple):
 
 
 class DisputeRequests:
-    """For any thread but the runtime's. `copies` gives the progress of this node's copies, by group."""
+    """Answers the requests of `resolve`: it lists disputes, reads points, and starts comparisons and copies.
+
+    Any thread but the runtime's may call it. `copies` returns the progress of this node's copies, by group.
+    """
 
     def __init__(
         self, groups: DataGroups, replace_range: ReplaceRange, copies: Callable[[], Mapping[NodeId, SnapshotReport]]
@@ -72,7 +75,10 @@ class DisputeRequests:
         return await _read(member, request, deadline)
 
     def _begin_replacement(self, member: DataGroupMember, request: DisputeRequest) -> None:
-        """A repeated request begins nothing while the first one runs."""
+        """Start to replace a disputed time range by that of the chosen node.
+
+        A repeated request starts nothing while the first one runs.
+        """
         disputes, span = member.store.history.disputes, MarkedSpan(request.first, request.last)
         if request.source == member.context.me.identifier or request.source not in _voters_of(member):
             raise RequestError(f"node {request.source} is no other voter of the data group {request.group}")

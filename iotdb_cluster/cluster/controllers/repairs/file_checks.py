@@ -44,7 +44,10 @@ SAVE_MS = 60_000
 
 
 class _Position(NamedTuple):
-    """Where a file is in the order of a pass. Merges change the names of files, but hardly their times."""
+    """The place of a file in the order of a pass.
+
+    It uses the file's first timestamp, because merges change the names of files, but hardly their time ranges.
+    """
 
     group: GroupId
     database: str
@@ -52,9 +55,9 @@ class _Position(NamedTuple):
 
 
 def checked_blocks(context: Context, groups: DataGroups) -> Iterator[bool]:
-    """Make one pass. Yield true after each step, and while the next one waits for background time.
+    """Check all data files of the node once, in small steps.
 
-    The stores note the damage.
+    Yield True after each step, and while the next one waits for background time. The stores record any damage.
     """
     steps = _steps_of_pass(context, groups)
     while True:
@@ -158,7 +161,10 @@ def _load_position(context: Context) -> _Position | None:
 
 
 def _save_position(context: Context, position: _Position) -> None:
-    """A write that fails would stop the node, so a nearly full disk keeps the old position."""
+    """Save how far the pass has got.
+
+    A nearly full disk keeps the old position, because a failed write would stop the node.
+    """
     if (
         supports(context.runtime.journal.format, Feature.CHECK_POSITION)
         and context.disk.free_bytes() >= SMALL_FILES_FLOOR_BYTES

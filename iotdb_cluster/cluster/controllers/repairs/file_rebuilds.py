@@ -1,4 +1,4 @@
-"""Fetches the inputs of rebuilt files, and writes these beside the store."""
+"""Rebuilds single damaged files from another replica's files, in a staging directory beside the store."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -20,7 +20,10 @@ from iotdb_cluster.types.status.report import SnapshotReport
 
 
 class FileRebuilds:
-    """One attempt. It holds the inputs of one damaged file at a time, and the next attempt goes on with them."""
+    """One attempt to rebuild the damaged files of a replica.
+
+    It keeps the fetched inputs of one damaged file at a time, and the next attempt reuses them.
+    """
 
     def __init__(
         self, member: DataGroupMember, offers: RangeOffers, directory: str, report: Callable[[SnapshotReport], None]
@@ -34,7 +37,10 @@ class FileRebuilds:
         self._progress = SnapshotReport(0)
 
     async def staged(self, check_inputs: CheckFetched) -> StagedCopy:
-        """The own offer with the new files. The damaged ones are kept aside."""
+        """Rebuild the files, and return the store's content with the new files in place of the damaged ones.
+
+        The damaged files are kept in the directory `damaged`.
+        """
         history = self._member.store.history
         place = history.place_at(self._staging.directory, self._member.cluster_format)
         manifest = (await plan_copy(replace(self._offers.own, unknown=()), {})).manifest
@@ -54,7 +60,7 @@ class FileRebuilds:
         return StagedCopy(manifest, {file.directory_path: self._staging.path_of(file) for file in written})
 
     async def _fetch(self, rebuild: Rebuild, written: Sequence[DataFile]) -> tuple[DataFile, ...]:
-        """Return the inputs with their names here."""
+        """Fetch the helper's files that one rebuild needs, and return them under their local names."""
         context, staging = self._context, self._staging
         inputs = tuple(replace(file, name=staged_name(file)) for file in rebuild.inputs)
         staging.remove_all_but([*inputs, *written])

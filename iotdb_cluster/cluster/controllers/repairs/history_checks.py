@@ -42,7 +42,7 @@ KEYS_PER_FILE = 8
 
 
 class _Stopped(Exception):
-    """The node stops, or has closed the replica."""
+    """Ends the reading of a period, because the node is stopping or has closed the replica."""
 
 
 @dataclass(slots=True)
@@ -53,9 +53,10 @@ class _Replica:
 
 
 class HistoryChecks:
-    """The thread of the repairs calls `step`. No period is read before format 9.
+    """Computes missing checksums in the background, and schedules the comparisons of each replica.
 
-    A replica without others reads its periods from format 10 on, so that its backups can recognize them in tiles.
+    The repair thread calls `step`. No period is read before format 9. A group's only replica reads its periods from
+    format 10 on, so that its backups can recognize them in tiles.
     """
 
     def __init__(self, context: Context, groups: DataGroups) -> None:
@@ -69,11 +70,11 @@ class HistoryChecks:
         """As of the last step, so that a report need not wait for the disk."""
 
     def reports(self) -> tuple[DifferenceReport, ...]:
-        """For any thread."""
+        """Return the known differences of all replicas on this node. For any thread."""
         return tuple(report for member in self._groups for report in difference_reports(member))
 
     def comparison_reports(self) -> dict[NodeId, ComparisonReport]:
-        """For any thread."""
+        """Return how far each replica has been compared, by the header of its group. For any thread."""
         compared = [(member, replica) for member, replica in self._replicas.items() if self._compares(member)]
         reports = {NodeId(member.group): replica.rounds.report() for member, replica in compared}
         return {header: report for header, report in reports.items() if report is not None}
@@ -106,7 +107,10 @@ class HistoryChecks:
         }
 
     def _compares(self, member: DataGroupMember) -> bool:
-        """A replica that has become the only voter has one more round, which ends its disputes."""
+        """Return True if a replica has peers or open disputes.
+
+        A replica that has become the only voter gets one more round, which ends its disputes.
+        """
         return bool(self._peers_of(member) or member.store.history.disputes.by_database())
 
     def _members(self) -> list[DataGroupMember]:
@@ -130,7 +134,7 @@ class HistoryChecks:
         self.save()
 
     def save(self) -> None:
-        """Write the new checksums and records of tested files. A replica without others has some, too."""
+        """Write the new checksums and records of tested files to disk, also for a group's only replica."""
         for member in self._members():
             if not member.is_closed:
                 member.store.history.cache.save(member.room.copy_room_bytes())
@@ -149,7 +153,10 @@ class HistoryChecks:
             background.note_pending(Work.CHECKSUMS, sum(periods.pending_files for periods in databases))
 
     def _read_until(self, until_ms: int, is_stopping: Callable[[], bool]) -> None:
-        """Let the databases take turns, so that years of history in one do not hold up the others."""
+        """Compute missing checksums until `until_ms`.
+
+        The databases alternate, so that years of history in one do not hold up the others.
+        """
         while self._unread:
             member, path = self._unread[0]
             if not self._has_read(member, path, until_ms, is_stopping):
@@ -160,7 +167,7 @@ class HistoryChecks:
                 self.save()
 
     def _has_read(self, member: DataGroupMember, path: str, until_ms: int, is_stopping: Callable[[], bool]) -> bool:
-        """Compute the checksums that a database lacks. False if the time is over before that."""
+        """Compute the checksums that a database lacks. Return False if the time runs out first."""
         history = member.store.history
         replica = self._replicas.get(member)
 

@@ -33,9 +33,9 @@ class _Attempts:
 
 
 class IncompleteReplicas:
-    """The thread of the repairs calls it.
+    """Asks the leader for a snapshot on behalf of each incomplete replica, with a growing pause after failures.
 
-    It asks only the leader, because the replica has compared its log with that member's.
+    The repair thread calls it. It asks only the leader, because the replica has compared its log with the leader's.
     """
 
     def __init__(self, context: Context, groups: DataGroups, receiver: SnapshotReceiver) -> None:

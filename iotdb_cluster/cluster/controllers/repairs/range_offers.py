@@ -1,7 +1,13 @@
-"""The two offers by which a replica in use replaces some time ranges (docs/internals/storage.md, "Damaged files").
+"""Prepares the two offers with which an open replica replaces some time ranges.
 
-The replica's own store makes the offer, and names these ranges as unknown. Another member is its helper. So all other
-times stay as they are, and it does not matter what the helper has there.
+A damaged replica needs only a few time ranges from a peer, and that peer may be damaged or wrong elsewhere. So the
+roles of a normal copy are reversed: the replica's own store makes the *offer*, which is a pinned view of its files at
+one log entry, and names the damaged ranges as *unknown*. The peer is only a *helper* for these ranges. All other time
+ranges stay as they are, whatever the helper has there.
+
+A helper may serve a range only if it provably has the points that the replica should have at the entry of its own
+offer. If the range has been written in between, both replicas flush at the same entry first. See
+docs/internals/storage.md, "Damaged files".
 """
 
 from collections.abc import AsyncIterator, Iterator
@@ -41,12 +47,15 @@ class RangeOffers:
 
     @property
     def refused(self) -> set[UnknownRange]:
-        """The helper cannot vouch for these times either."""
+        """The wanted ranges that the helper cannot vouch for either."""
         return set(self.own.unknown) - self.served - self.unproved
 
 
 class RangeOfferMaker:
-    """`wanted` gives the ranges to replace in a snapshot of the member's store."""
+    """Gets the offers of this replica and of one helper, and finds out which ranges the helper can serve.
+
+    `wanted` returns the ranges to replace, given a snapshot of this replica's store.
+    """
 
     def __init__(
         self,
@@ -66,9 +75,11 @@ class RangeOfferMaker:
 
     @asynccontextmanager
     async def offers(self) -> AsyncIterator[RangeOffers]:
-        """If the helper serves a range, the files of the own offer and the log after it stay until the body ends.
+        """Provide both offers.
 
-        A range that nobody has is asked for again and again. So the first look causes no flush, and stops no merge.
+        If the helper serves a range, the files of the own offer and the log after it stay until the body ends.
+
+        A range that nobody has is asked for again and again, so the first look causes no flush and stops no merge.
         """
         helper = await self._ask(0, self._context.settings.snapshot_timeout_ms)
         with own_offer(self._member, self._wanted) as own:
@@ -99,7 +110,11 @@ class RangeOfferMaker:
             self._member.log_keeper.needed_from = None
 
     async def _compared(self, own: RemoteHistory, helper: RemoteHistory) -> RangeOffers:
-        """A tile is rebuilt, because its period is large. Any other file is if the helper lacks its whole range."""
+        """Work out which ranges the helper serves, and which files to rebuild singly.
+
+        A tile is always rebuilt if possible, because its period is large. Any other file is rebuilt only if the helper
+        cannot serve its whole range.
+        """
         range_sources = RangeSources(own, [at_hand(helper)])
         served = set(own.unknown)
         unproved: set[UnknownRange] = set()
@@ -123,7 +138,11 @@ class RangeOfferMaker:
         return checksums.stored_in(file) if self._tries_twins else None
 
     def _rebuildable(self, own: RemoteHistory) -> Iterator[tuple[UnknownRange, DataFile]]:
-        """An invalid file may have wrong bounds. In disputed times, a rebuilt file would overwrite this side."""
+        """Yield the decayed files that may be rebuilt singly, each with its range.
+
+        An invalid file is left out, because its bounds may be wrong. So is a file in a disputed range, because the
+        rebuilt file would overwrite this side of the dispute.
+        """
         store = self._member.store
         files = {file.digest: file for file in filter(None, map(store.files.data_file, store.health.damaged_paths))}
         disputes = store.history.disputes.by_database()

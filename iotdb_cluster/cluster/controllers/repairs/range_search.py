@@ -17,7 +17,11 @@ REPORTED_RANGES = 16
 
 
 class RangeSearch:
-    """A round asks each member once. Only the thread of the repair changes this, and any thread may read `reports`."""
+    """Records what each member could serve during a repair, and reports the ranges that nobody has.
+
+    A *round* asks each member for the damaged ranges. Only the repair thread changes this object, and any thread may
+    read `reports`.
+    """
 
     def __init__(self) -> None:
         self.reports: tuple[UnavailableReport, ...] = ()
@@ -43,7 +47,7 @@ class RangeSearch:
         self._unusable[file.digest] = UnknownRange(file.database, file.min_time, file.max_time, cause, file.digest)
 
     async def with_unusable(self, offer: RemoteHistory) -> RemoteHistory:
-        """An offer whose unknown ranges also have the files that were fetched in vain, as long as it has them."""
+        """Return the offer with an unknown range for each of its files that was fetched before and proved unusable."""
         unknown = list(offer.unknown)
         for digest, times in self._unusable.items():
             listed = await offer.periods(times.database, last=times.first) if offer.database(times.database) else []
@@ -69,7 +73,7 @@ class RangeSearch:
         return [each for each in ranges if each.cause is UnknownCause.DECAYED and each not in self._served]
 
     def end_round(self, member: DataGroupMember | None, others: Sequence[NodeId]) -> None:
-        """`member` is None while the replica is not in use."""
+        """Update `reports`, and forget the responses of this round. `member` is None while the replica is closed."""
         self.reports = () if member is None else tuple(islice(self._unavailable(member, others), REPORTED_RANGES))
         self._served = set()
         self._refused = {}
@@ -77,7 +81,10 @@ class RangeSearch:
         self._given_up = {}
 
     def _unavailable(self, member: DataGroupMember, others: Sequence[NodeId]) -> Iterator[UnavailableReport]:
-        """A damaged range that a member serves is left out. It only waits, for example for room."""
+        """Yield a report for each damaged range that no member serves.
+
+        A range that is served but still waits, for example for disk space, is left out.
+        """
         store = member.store
         for file in filter(None, map(store.files.data_file, sorted(store.health.damaged_paths))):
             for unknown in store.history.damaged_ranges([file]) - self._served:

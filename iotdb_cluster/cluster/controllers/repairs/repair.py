@@ -1,11 +1,16 @@
 """Finds damaged files, and repairs their data groups from the other members.
 
-The log of such a group is intact, with term, vote and all acknowledged entries. Only flushed content is missing, and it
-is the same on every member that has applied it.
+The log of such a group is intact, so the node still has its term, its vote and all acknowledged entries.
+Only flushed content is missing, and that is the same on every member that has applied it. A repair therefore fetches
+files, installs them, and opens the replica again with its own log. The installed files must cover all entries that this
+log has dropped. Damaged data files are kept in the directory `damaged`, because parts of them may be the only copy of
+some rows.
 
-- A replica with damaged data files stays in use, and replaces just their time ranges (`range_offers.py`).
-- A replica whose catalog or schema is damaged at a start cannot be opened. It copies what differs from the offer of
-  another member, and does not vote, acknowledge or serve until then.
+There are two cases. A replica with damaged data files stays in use, and replaces just their time ranges
+(`range_offers.py`). A replica whose catalog or schema is damaged at a start cannot be opened. It copies what differs
+from another member, and does not vote, acknowledge or serve until then.
+
+A *choice* from `resolve --take` is carried out like the first case, with the chosen node as the only source.
 """
 
 from collections import Counter, deque
@@ -97,9 +102,10 @@ CLOSE_POLL_MS = 50
 
 @dataclass(slots=True)
 class DamagedGroup:
-    """A group to be repaired. `recovered` is its log; None while its replica is in use.
+    """The state of the repair of one replica. `recovered` is its log, or None while the replica is in use.
 
-    `store` is the one of a replica that was in use until now. Otherwise `damaged_store` has what is left of its files.
+    `store` is set if the repair has closed a replica that was in use. If the replica could not be opened at all,
+    `damaged_store` has what is left of its files.
     """
 
     damage: Corruption | None = None
@@ -124,15 +130,18 @@ class _Choice(NamedTuple):
 
 
 class NotClosed(Busy):
-    """The files are here, but the replica can't be closed now. The same files may do at the next attempt."""
+    """The files were fetched, but the replica cannot be closed now. The next attempt may reuse them."""
 
 
 class _Stopped(Exception):
-    """The node stops."""
+    """Ends a repair because the node is stopping."""
 
 
 class RepairController:
-    """`run` is driven by a thread of its own."""
+    """Checks the files of this node, repairs damaged replicas, and carries out the choices of `resolve`.
+
+    A thread of its own, the *repair thread*, drives `run`.
+    """
 
     def __init__(
         self,
@@ -142,7 +151,7 @@ class RepairController:
         start_files: StartFiles,
         post_context: Callable[[], None],
     ) -> None:
-        """`post_context` tells all data groups what their votes depend on."""
+        """Create the controller. `post_context` tells all data groups what their votes depend on."""
         self._post_context = post_context
         self._context = context
         self._groups = groups
@@ -158,7 +167,7 @@ class RepairController:
         self._choices: deque[_Choice] = deque()
 
     def add(self, group: GroupId, recovered: RecoveredGroup, damage: Corruption) -> bool:
-        """Repair this group, whose files could not be opened; False if no other node has its content."""
+        """Schedule the repair of a group whose files could not be opened. Return False if it has no other voter."""
         others = self._other_voters(log_of(recovered).membership)
         if others:
             log.error("data_group_damaged", group=group, damage=str(damage), pulled_from=others)
@@ -173,7 +182,7 @@ class RepairController:
         return choice.outcome
 
     def unavailable_ranges(self) -> tuple[UnavailableReport, ...]:
-        """For any thread."""
+        """Return the damaged ranges that no other member serves. For any thread."""
         return tuple(report for damaged in self._damaged.copy().values() for report in damaged.search.reports)
 
     def _other_voters(self, membership: Membership | None) -> list[NodeId]:
@@ -219,7 +228,10 @@ class RepairController:
             await self._check_before_stop()
 
     async def _check_before_stop(self) -> None:
-        """Use the last moment in which memory has a second copy of files that no other node can replace."""
+        """Check the files that only a start reads, and rewrite damaged ones, just before the node stops.
+
+        This is the last moment at which memory has a second copy of files that no other node can replace.
+        """
         clock = self._context.clock
         deadline = Deadline.after(clock, LAST_CHECK_MS)
         await self._start_files.check(lambda: deadline.has_passed(clock.now_ms()))
@@ -247,7 +259,7 @@ class RepairController:
                 self._damaged[group].retry_at_ms = 0
 
     async def _examine(self, member: DataGroupMember, path: str, others: Sequence[NodeId]) -> None:
-        """Log a damaged file. Its checksums tell the store whether it has decayed or is invalid."""
+        """Log a damaged file, and verify its checksums, so that the store knows whether it is decayed or invalid."""
         damage = str(member.store.health.damage_of(path))
         if others:
             log.error("data_group_damaged", group=member.group, damage=damage, pulled_from=others)
@@ -355,7 +367,11 @@ class RepairController:
                 self._note_repair(group, source, offers.own)
 
     async def _repair_closed(self, source: Node, group: GroupId) -> None:
-        """Fetch and check all files that differ before replacing any. After a crash, the repair goes on with them."""
+        """Repair a replica that is not open, by copying what differs from `source`.
+
+        All files are fetched and checked before any is replaced. After a crash, the repair continues with the fetched
+        files.
+        """
         context, damaged = self._context, self._damaged[group]
         store = damaged.store or damaged.damaged_store
         if damaged.recovered is None or store is None:
@@ -413,7 +429,10 @@ class RepairController:
         search: RangeSearch,
         accepted: UnknownCause | None,
     ) -> RangeOfferMaker:
-        """The source also serves its unknown ranges of the `accepted` cause."""
+        """Check the source, and prepare to get its offers.
+
+        The source also serves its unknown ranges of the `accepted` cause.
+        """
         context, group = self._context, member.group
 
         async def ask(at_least: LogIndex, timeout_ms: int) -> RemoteHistory:
@@ -460,13 +479,16 @@ class RepairController:
             raise FileDamaged(f"the source has an invalid file in {miswritten[0].database}")
 
     async def _install(self, member: DataGroupMember, copy: StagedCopy) -> None:
-        """The store goes back to the entry of its own offer. The next replica applies the log from there."""
+        """Close the replica, and install the copy.
+
+        The store goes back to the entry of its own offer, and the reopened replica applies the log from there.
+        """
         await self._context.runtime.run_in_turn(lambda: self._maker.hooks.require_format(copy.manifest.format))
         await self._close_replica(member, copy)
         member.store.jobs.install(copy.manifest, copy.staged)
 
     def _keep_replaced(self, store: GroupStore, copy: StagedCopy) -> None:
-        """These files may have rows that the invalid ones have lost."""
+        """Keep all files that a copy replaces in `damaged`. They may have rows that the fetched invalid files lack."""
         disk = self._context.disk
         space_limit = SpaceLimit(disk, copy_floor_bytes(self._context))
         for path in sorted({file.directory_path for file in store.files.data_files()}.difference(copy.manifest.paths)):
@@ -523,7 +545,7 @@ class RepairController:
             )
 
     def _log(self, group: GroupId) -> RecoveredGroup:
-        """The log of a damaged group. Raise `UnknownGroup` if its replica was dropped meanwhile."""
+        """Return the log of a damaged group. Raise `UnknownGroup` if its replica was dropped meanwhile."""
         recovered = self._damaged[group].recovered if group in self._damaged else None
         if recovered is None and self._groups.get(group) is None:
             raise UnknownGroup("this node has left the group")
@@ -539,7 +561,7 @@ class RepairController:
             await pause(Deadline.after(context.clock, CLOSE_POLL_MS))
 
     def _is_closed(self, member: DataGroupMember, copy: StagedCopy) -> bool:
-        """Close a replica if possible. False if it must be tried again. Its log goes on after the repair."""
+        """Try to close a replica, and return False if that must be tried again. Its log continues after the repair."""
         if member.is_closed:
             raise UnknownGroup("this node has left the group")
         group = member.group
@@ -595,7 +617,7 @@ def _find_all_damage(store: GroupStore, end: Pending[None]) -> None:
 
 
 def _needed_index(recovered: RecoveredGroup) -> LogIndex:
-    """The entry that the pulled files must reach.
+    """Return the log index that the fetched files must cover.
 
     The damaged file may be a staged file of a move, which no repair fetches. So no install in the log may be replayed.
     """

@@ -31,7 +31,10 @@ Rewrite = Callable[[], bool]
 
 
 class StartFiles:
-    """One thread checks the files outside of turns, because a bad sector can block a read for seconds."""
+    """Checks the files that only a start reads, and rewrites the damaged ones.
+
+    One thread checks them outside of turns, because a bad sector can block a read for seconds.
+    """
 
     def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, identity: IdentityStore) -> None:
         self._context = context
@@ -67,7 +70,7 @@ class StartFiles:
                 await runtime.run_in_turn(partial(on_damage, damage))
 
     def _checks(self) -> Iterator[tuple[Callable[[], object], Callable[[Corruption], None]]]:
-        """For each file, how any thread verifies it, and what a turn does about its damage."""
+        """Yield two functions for each file: one verifies it in any thread, and one handles its damage in a turn."""
         journal = self._context.runtime.journal
         yield self._identity.verify, partial(self._note, self._rewrite_identity)
         if self._cluster.member is not None:

@@ -29,7 +29,10 @@ RECORD_BYTES = _BODY.size + _CRC.size
 
 
 class ChecksumCache:
-    """Thread-safe, but not for the runtime's thread: the first use reads the file."""
+    """The saved checksums of one store, by key.
+
+    Any thread but the runtime's may call it, because the first use reads the file.
+    """
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -50,7 +53,7 @@ class ChecksumCache:
             return self._loaded().get(key)
 
     def put(self, key: bytes, checksum: Checksum) -> None:
-        """The checksum is in the file after the next `save`."""
+        """Remember a checksum. It reaches the file with the next `save`."""
         with self._lock:
             if self._loaded().get(key) != checksum:
                 self._loaded()[key] = checksum
@@ -82,7 +85,7 @@ class ChecksumCache:
             self._can_append = True
 
     def close(self) -> None:
-        """Write no more. A later write would create the directory of a dropped replica again."""
+        """Stop writing the file. A later write would create the directory of a dropped replica again."""
         with self._lock:
             self._is_closed = True
 

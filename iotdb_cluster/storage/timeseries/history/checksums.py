@@ -55,7 +55,7 @@ class PeriodChecksums:
         return any(file.directory_path in self.damaged for file in period.files)
 
     def keys(self, period: Period) -> set[bytes]:
-        """The keys of the cache that are worth keeping for a period."""
+        """Return the cache keys that belong to a period and its files, and are therefore worth keeping."""
         tiles = [replace(period, files=(file,)) for file in period.files if file.is_tile]
         of_checksums = {key for part in (period, *tiles) for key in self._own_keys(part)}
         return of_checksums | set(map(record_key, period.files))
@@ -73,7 +73,7 @@ class PeriodChecksums:
         return self._cache.get(Period(tile.min_time, tile.max_time, (tile,), ()).key(b""))
 
     def remember(self, period: Period, checksum: Checksum) -> None:
-        """Take the checksum of the replica whose files and deletions these are."""
+        """Save the checksum of a period without reading it, such as one that the source of a copy has sent."""
         self._cache.put(period.key(self.conversions), checksum)
 
     def remember_proved(self, written: FileChecksums, files: FileSet) -> None:
@@ -92,7 +92,10 @@ class PeriodChecksums:
                     self._cache.put(key, checksum)
 
     def computed(self, period: Period, check_stop: Callable[[], None] = lambda: None) -> Checksum:
-        """Read the period unless its checksum is known. Raise `FileDamaged`, or what `check_stop` raises."""
+        """Return the checksum of a period, and read its files unless the checksum is known.
+
+        Raise `FileDamaged`, or what `check_stop` raises.
+        """
         checksum = self.known(period)
         if checksum is not None:
             return checksum
@@ -139,13 +142,16 @@ class PeriodChecksums:
         return VisibleFiles(self._place, period.deletions, self._widened, check_stop).checksum(files, selection)
 
     def _index_of(self, file: DataFile) -> FileIndex:
-        """Each index is needed once, so it should not displace those of queries from their cache."""
+        """Read the index of a file without caching it.
+
+        It is needed only once, so it should not displace the indexes that queries use.
+        """
         with self._noticing_damage(file):
             return verified_index(self._place.disk, self._place.directory, file)
 
     @contextmanager
     def _noticing_damage(self, file: DataFile) -> Iterator[str]:
-        """Give the path of a file. Damage is noted, so that the node repairs it."""
+        """Provide the path of a file, and record any damage that the body finds, so that the node repairs it."""
         try:
             yield f"{self._place.directory}/{file.directory_path}"
         except Corruption as damage:

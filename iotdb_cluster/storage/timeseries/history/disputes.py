@@ -34,10 +34,12 @@ Spans = tuple[MarkedSpan, ...]
 
 
 class Disputes:
-    """A copy keeps the files of these times aside before it replaces them. They outlast merges and restarts.
+    """The disputed time ranges of one replica and its verdicts on them, saved in a file.
 
-    Thread-safe. A turn may read it, but not change it, because that writes its file. Each mapping is replaced as a
-    whole, so callers may keep it.
+    A copy keeps the files of these ranges in `damaged` before it replaces them. The ranges outlast merges and restarts.
+
+    Any thread may call it. A turn may read it, but not change it, because that writes the file. Each mapping is
+    replaced as a whole, so callers may keep it.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -88,7 +90,7 @@ class Disputes:
                 self._last_choice_request = self.comparison_requests
 
     def add(self, database: str, spans: Iterable[MarkedSpan]) -> None:
-        """The times are durable when this returns. Many spans are joined, so they may cover more."""
+        """Mark time ranges as disputed, durably. If there are many, neighbours are joined, so they may cover more."""
         with self._lock:
             after = {**self._spans, database: joined([*self._spans.get(database, ()), *spans])}
             self._save(after, self._saved_verdicts)
@@ -111,7 +113,7 @@ class Disputes:
                 self.verdicts = _without(self.verdicts, database)
 
     def close(self) -> None:
-        """Write no more. A later write would create the directory of a dropped replica again."""
+        """Stop writing the file. A later write would create the directory of a dropped replica again."""
         with self._lock:
             self._is_closed = True
 

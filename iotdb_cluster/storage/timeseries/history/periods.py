@@ -21,7 +21,10 @@ _MIN_TIME = attrgetter("min_time")
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """Files whose times overlap, oldest version first. They and `deletions` alone decide which points are visible."""
+    """A set of files whose time ranges overlap, oldest version first.
+
+    These files and `deletions` alone decide which points are visible in the period.
+    """
 
     first: int
     last: int
@@ -34,14 +37,17 @@ class Period:
         return sum(file.size for file in self.files)
 
     def is_expiring(self, expiry_times: Container[int]) -> bool:
-        """True if an expiry has come only part of the way through it. Each further step gives it another key."""
+        """Return True if an expiry has come only part of the way through the period.
+
+        Each later expiry then gives it another key.
+        """
         return any(each.is_expiry(expiry_times) and each.until < self.last for each in self.deletions)
 
     def summary(self, checksum: Checksum | None) -> PeriodSummary:
         return PeriodSummary(self.first, self.last, self.size, checksum)
 
     def key(self, conversions: bytes) -> bytes:
-        """A digest of all that the visible points depend on. `conversions` stands for the widened series.
+        """Return a digest of all that the visible points depend on. `conversions` stands for the widened series.
 
         A checksum is saved under this key, so no job has to invalidate it. Names and numbers are left out, because a
         copy changes them. A deletion counts only within the times of each file, because expiry keeps extending it.
@@ -91,7 +97,7 @@ def hides_in(deletion: Deletion, file: DataFile) -> bool:
 
 
 def clipped(deletion: Deletion, first: int, last: int, number: int) -> Deletion:
-    """The part of a deletion within some times, under another number."""
+    """Return the part of a deletion that lies between `first` and `last`, under another number."""
     return replace(deletion, number=number, since=max(deletion.since, first), until=min(deletion.until, last))
 
 

@@ -14,10 +14,11 @@ _PageState = tuple[CatalogPage | None, bytes, frozenset[tuple[Deletion, bool]]]
 
 
 class SettledPeriods:
-    """A period has settled if all of its files were there when the round before the present one began.
+    """Finds the settled periods of one database that still need a checksum, round by round.
 
-    That holds whatever its times are, so an import of old data settles like new data. Pages whose periods all have
-    checksums are skipped, so a round costs what has changed since the last one.
+    A period has *settled* if all of its files were there when the previous round began. That does not depend on its
+    timestamps, so an import of old data settles like new data. Catalog pages whose periods all have checksums are
+    skipped, so the cost of a round depends only on what has changed since the last one.
 
     A period in which an expiry is advancing needs no checksum, because the next expiry would outdate it.
     """
@@ -37,7 +38,7 @@ class SettledPeriods:
 
     @property
     def pending_files(self) -> int:
-        """The files of the pages in which a period may lack its checksum."""
+        """The number of files in the catalog pages in which a period may lack its checksum."""
         pages = () if self._latest is None else self._latest.pages
         return sum(len(page.files) for page in pages if page not in self._complete)
 

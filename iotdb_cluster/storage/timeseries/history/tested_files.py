@@ -13,7 +13,9 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class TestedFiles:
-    """The same decoder gets the same rows from the same bytes, so a later check of these files compares only CRCs.
+    """The set of data files that have passed the whole test on this node.
+
+    The same decoder gets the same rows from the same bytes, so a later check of these files compares only their CRCs.
 
     A record is a key in the cache of checksums, with an empty checksum. A lost one costs only another test.
     """

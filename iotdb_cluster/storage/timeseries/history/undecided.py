@@ -22,7 +22,7 @@ _NAME = re.compile(r"(?P<key>[0-9a-f]{8})_(?P<first>-?[0-9]+)_(?P<last>-?[0-9]+)
 
 
 class UndecidedNotes:
-    """The notes of the store in `directory`. For any thread but the runtime's."""
+    """Writes and removes the notes about the store in `directory`. For any thread but the runtime's."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -30,7 +30,7 @@ class UndecidedNotes:
         self._lock = Lock()
 
     def add(self, database: str, spans: Iterable[MarkedSpan], event: str) -> None:
-        """`event` is a clause that says what has happened."""
+        """Write a note for each time range. `event` is a clause that says what has happened."""
         for span in spans:
             name = f"{self._key_of(database)}_{span.first}_{span.last}.txt"
             text = (
@@ -43,7 +43,7 @@ class UndecidedNotes:
                 self._disk.write_durably(f"{UNDECIDED_DIRECTORY}/{name}", text.encode())
 
     def remove(self, database: str, chosen: MarkedSpan) -> None:
-        """A person has chosen a side for these times."""
+        """Remove the notes that overlap a time range for which a person has chosen a side."""
         with self._lock:
             for note in _notes_on(self._disk):
                 span = MarkedSpan(int(note["first"]), int(note["last"]))
@@ -51,7 +51,7 @@ class UndecidedNotes:
                     self._disk.remove(f"{UNDECIDED_DIRECTORY}/{note.string}")
 
     def _key_of(self, database: str) -> str:
-        """The name of a database may be too long for that of a file."""
+        """Return a short hash of the store and the database, whose name may be too long for a file name."""
         text = f"{self._directory} {database}"
         return f"{zlib.crc32(text.encode()):08x}"
 
