@@ -98,7 +98,7 @@ class RowFilter:
         unknown = np.ones((len(self._terms), len(in_memory)), np.bool_)
         verdicts = [*(self._judge(file, own) for file, own in files), _Verdicts(unknown, unknown)]
         may_hold, is_unknown = (np.concatenate(each, axis=1) for each in zip(*verdicts, strict=True))
-        is_kept = may_hold.all(axis=0)
+        is_kept = np.asarray(may_hold.all(axis=0))
         (shared,) = (is_shared or reader.may_share_rows)(parts).nonzero()
         if not is_kept[shared].all():
             is_kept[shared] = self._may_pass_together(reader, parts[shared], may_hold[:, shared], is_unknown[:, shared])
@@ -131,7 +131,7 @@ class RowFilter:
         its device. So its values are tested, if that costs little compared with what it can save.
         """
         rows = parts[:, END] - parts[:, BEGIN]
-        (untested,) = is_unknown.any(axis=0).nonzero()
+        untested = np.flatnonzero(is_unknown.any(axis=0))
         if _TESTED_SHARE * rows[untested].sum() <= rows[~may_hold.all(axis=0)].sum():
             untested = untested[np.lexsort((parts[untested, BEGIN], parts[untested, CHUNK], parts[untested, SOURCE]))]
             tested = [self._holds_anywhere(chunk) for chunk in reader.chunks(parts[untested])]
