@@ -337,3 +337,18 @@ def test_a_move_without_room_is_stuck_until_there_is_some(monkeypatch):
         assert {"move_stuck"} == kinds(found) - {"replica_copying"}
         assert "make room there" in operator.messages
     operator.watch_until_healthy()
+
+
+@pytest.mark.long
+def test_a_move_that_waits_for_a_silent_node_continues_once_that_node_is_started(monkeypatch):
+    scene = with_files(MovingScene(replica_num=1))
+    operator = Operator(scene)
+    with monkeypatch.context() as patch:
+        slow_down_copies(patch, lambda clock: True)
+        added = add_until_slots_move(scene)
+        scene.crash(added)
+    operator.watch_until(lambda found: "move_stuck" in kinds(found), 5 * STUCK_MS)
+    assert f"It may wait for {added.host}:9003: start what does not respond" in operator.messages
+    added.start()
+    scene.balanced()
+    assert {"node_silent", "move_stuck"}.isdisjoint(kinds(operator.look()))

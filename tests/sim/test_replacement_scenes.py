@@ -104,7 +104,7 @@ def test_a_successor_continues_after_a_restart_without_its_options():
     scene.until(scene.is_over)
 
 
-def test_a_second_machine_does_not_displace_a_successor_that_is_running():
+def test_a_second_machine_displaces_a_successor_only_once_that_one_is_stopped():
     scene = ReplacementScene()
     first = scene.start_successor(scene.old, is_same_machine=True)
     scene.until(lambda: has_joined(scene, first))
@@ -112,7 +112,11 @@ def test_a_second_machine_does_not_displace_a_successor_that_is_running():
         second = scene.add(later_ms=1)
         second.options = first.options
         scene.eventually(lambda: second.is_alive and "which is running" in str(second.node.waits_for))
-    assert second.host not in {node.ip for node in roster(scene).nodes}
+        assert second.host not in {node.ip for node in roster(scene).nodes}
+    displaced = me(first).identifier
+    scene.crash(first)
+    scene.until(lambda: {scene.old.identifier, displaced} <= roster(scene).tombstones)
+    assert has_taken_over(scene, second)
 
 
 def test_a_node_that_only_names_its_predecessor_removes_nobody():

@@ -49,6 +49,7 @@ def refusal(free_mb, response, stalled=(), moves=(), successor=None):
 
 def test_the_successor_of_a_living_node_needs_room_for_its_data():
     assert "10.0.0.1:9005 lacks 88 MB" in refusal({5: 20}, ALIVE, successor=5)
+    assert None is refusal({5: 20 + 88}, ALIVE, successor=5)
 
 
 def test_the_refusal_names_only_the_node_that_needs_room():

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.membership.takeovers import Takeover
 from iotdb_cluster.cluster.metagroup.membership.zones import Arrival
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, Unsupported
-from iotdb_cluster.protocol.payloads.roster import remove_node_payload
+from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_10, FORMAT_11
 from iotdb_cluster.types.membership import Membership
@@ -70,6 +70,11 @@ def test_a_refused_takeover_removes_nobody(state, error, words):
     assert isinstance(refusal, error)
     assert words in refusal.message
     assert state.roster == unchanged.roster
+
+
+def test_one_node_replaces_two_after_the_number_of_replicas_was_lowered():
+    state = after(joined(10, 20), replicas_payload(2))
+    assert (NEW, 30) == after(state, Takeover(NEW, is_urgent=True).payload()).roster.staying
 
 
 def test_a_node_is_replaced_in_a_cluster_that_has_fewer_nodes_than_replicas():
