@@ -1,4 +1,4 @@
-"""The layout of a backup (docs/internals/formats.md): generations, and the data files that they share.
+"""Defines the layout of a backup (docs/internals/formats.md): its generations, and the data files that they share.
 
     generations/NUMBER-TIME         what one run has saved
     files/DATABASE/DIGEST.parquet   the data files of a replica, unchanged
@@ -44,13 +44,16 @@ _OTHER_GENERATIONS = "the other generations do not depend on it: --list shows th
 
 @dataclass(frozen=True, slots=True)
 class BackupGeneration:
-    """What one run of a backup has saved. `state` may name databases that were not found."""
+    """One generation of a backup: the cluster's metadata and the lists of files that one run has saved.
+
+    `state` may name databases that the run did not find.
+    """
 
     name: str
     state: MetaState
     databases: Mapping[str, Sequence[BackupPart]]
     tested: frozenset[bytes] = frozenset()
-    """The `record_key` of each of its files that this backup or an earlier one has decoded without a fault."""
+    """The `record_key` of each file of this generation that this run or an earlier one has decoded without a fault."""
 
     @property
     def files(self) -> list[DataFile]:
@@ -58,13 +61,13 @@ class BackupGeneration:
 
     @property
     def nodes(self) -> dict[int, int]:
-        """The replica that gave the files of each data group."""
+        """For each data group, the node whose replica supplied the files."""
         found, group_of = self.databases.items(), self.state.group_of_bucket
         return {group_of(path, min(part.buckets)): part.node for path, parts in found for part in parts}
 
     @property
     def missing(self) -> list[str]:
-        """The databases and regions that were not found, in words."""
+        """A description of each database, or part of a database, that this generation lacks."""
         found = [path for path in self.state.databases if path not in self.databases]
         for path, parts in self.databases.items():
             left = Counter(self.state.group_of_bucket(path, bucket) for bucket in sorted(uncovered(parts)))
@@ -74,9 +77,9 @@ class BackupGeneration:
         return found
 
     def encode(self) -> bytes:
-        """A line of JSON with the version and the checksum of the rest, then one JSON object.
+        """Encode the generation as a line of JSON with the version and a checksum, followed by one JSON object.
 
-        Without spread databases it has version 1, so that the earlier release can restore it during an upgrade.
+        Without sharded databases, it has version 1, so that the previous release can restore it during an upgrade.
         """
         is_spread = any(part.buckets != ALL_BUCKETS for parts in self.databases.values() for part in parts)
         version, databases = 2 if is_spread or self.state.slot_map.spread else 1, dict[str, object]()
@@ -101,7 +104,7 @@ class BackupGeneration:
 
     @classmethod
     def decode(cls, name: str, data: bytes, where: str) -> "BackupGeneration":
-        """Raises `Corruption` or `ReleaseTooOld`."""
+        """Decode and validate the file of a generation. Raises `Corruption` or `ReleaseTooOld`."""
         line, _, body = data.partition(b"\n")
         release = None
         try:
@@ -151,7 +154,10 @@ def _with_recent_deletions(part: BackupPart, text: str) -> BackupPart:
 
 
 def _check(state: MetaState, databases: Mapping[str, Sequence[BackupPart]]) -> None:
-    """Raise `RequestError` unless the parts fit their databases. A right checksum does not show that."""
+    """Raise `RequestError` unless the saved parts are consistent with the saved metadata.
+
+    A correct checksum does not prove that.
+    """
     if state.table is None or not state.is_bootstrapped:
         raise MalformedInput("it has no cluster")
     for path, parts in databases.items():
@@ -171,7 +177,7 @@ def _digest(body: bytes) -> str:
 
 
 def time_of(name: str) -> datetime:
-    """When the run began that made a generation."""
+    """Return the time at which the backup run began, from the name of its generation."""
     return datetime.strptime(name.partition("-")[2], _TIME).replace(tzinfo=UTC)
 
 
@@ -188,7 +194,7 @@ def number_of(name: str) -> int:
 
 
 def archived(content: MoveContent) -> MoveContent:
-    """A content with the names that its files have in a backup: equal files get equal names."""
+    """Return the content with each file named after its digest, as in a backup. Equal files get equal names."""
     groups = [
         replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
         for group in content.databases
@@ -203,11 +209,14 @@ class Archive:
         self.copied_bytes = 0
 
     def names(self) -> list[str]:
-        """The generations, oldest first."""
+        """Return the names of the backup's generations, oldest first."""
         return sorted(filter(_is_name, self.place.sizes(GENERATIONS)), key=number_of)
 
     def chosen(self, at: str | None) -> str:
-        """The generation with a name or number, or the newest one. Raises `CommandRefused`."""
+        """Return the name of the generation that `at` names or numbers, or of the newest one if `at` is None.
+
+        Raises `CommandRefused` if there is no such generation.
+        """
         names = self.names()
         if not names:
             raise CommandRefused(f"{self.place.name} has no complete backup")
@@ -227,7 +236,7 @@ class Archive:
         self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
 
     def readable(self, on_damage: Callable[[Corruption], None]) -> Iterator[BackupGeneration]:
-        """The generations that are not damaged, newest first."""
+        """Yield the undamaged generations, newest first, and call `on_damage` for each damaged one."""
         for name in reversed(self.names()):
             try:
                 yield self.load(name)
@@ -235,7 +244,7 @@ class Archive:
                 on_damage(damage)
 
     def markers(self) -> dict[str, str]:
-        """The generations that restores have marked, each with the path of one marker."""
+        """Return the generations that restores have marked as in use, each with the path of one marker file."""
         found = filter(None, map(_MARKER.fullmatch, self.place.sizes(GENERATIONS)))
         return {marker[1]: f"{GENERATIONS}/{marker[0]}" for marker in found}
 
@@ -263,6 +272,9 @@ def _marker(name: str, token: str) -> str:
 
 @contextmanager
 def open_archive(name: str, *, to_write: bool, decoded_max_mb: int = DECODED_MAX_MB) -> Iterator[Archive]:
-    """Only the owner may read a backup, because it has all points and the hashes of the passwords."""
+    """Open the backup in a directory or an S3 bucket.
+
+    Only the owner may read a backup, because it has all points and the password hashes.
+    """
     with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, is_private=True) as place:
         yield Archive(place, decoded_max_mb)

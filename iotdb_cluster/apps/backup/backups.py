@@ -32,9 +32,10 @@ def back_up(
     progress: Progress,
     checks: CheckPlan = _READS_ALL,
 ) -> BackupGeneration:
-    """Add a generation. Only the files that the archive lacks, or that have decayed there, are copied.
+    """Add a generation to a backup, and copy only the files that the backup lacks or has with damage.
 
-    A miswritten file is saved like any other, because it may be the only trace of its points. `archive.files` knows it.
+    A miswritten file, which has invalid content despite a correct checksum, is saved like any other, because it may be
+    the only trace of its points. `archive.files` records its damage.
     """
     if before is not None and before.state.cluster_id != source.state.cluster_id:
         raise CommandRefused(
@@ -70,7 +71,10 @@ def _lacking(archive: Archive, database: str, files: Iterable[DataFile]) -> list
 
 
 class _DatabaseCopy:
-    """Brings the files of one database into the archive. If a replica fails, `copy` gets the part of another one."""
+    """Copies the files of one database into the backup.
+
+    If a replica fails, `copy` is called again with another replica's part.
+    """
 
     def __init__(
         self,
@@ -82,7 +86,7 @@ class _DatabaseCopy:
         progress: Progress,
     ) -> None:
         self.saved: dict[OfferedPart, BackupPart] = {}
-        """What the new generation has for each part that was copied."""
+        """For each offered part that was copied, the part that the new generation records."""
         self._archive = archive
         self._tested = tested
         self._database = database
@@ -90,7 +94,7 @@ class _DatabaseCopy:
         self._checks = checks
         self._progress = progress
         self._whole: set[str] = set()
-        """The names of the files that this run has read or copied. An offer may end meanwhile, so they are noted."""
+        """The names of the files that this run has checked or copied, so that a retry need not reread them."""
         self._checksums = SavedChecksums(archive, database, progress)
 
     def copy(self, offered: OfferedPart) -> None:
@@ -140,7 +144,7 @@ class _DatabaseCopy:
 
 
 def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption, list[str]]]:
-    """Read everything once. Yields each damaged file with the generations that need it."""
+    """Read the whole backup once, and yield the damage of each bad file with the generations that need it."""
     users: dict[str, tuple[DataFile, list[str]]] = {}
     for name in archive.names():
         try:
@@ -156,7 +160,7 @@ def damage_in(archive: Archive, progress: Progress) -> Iterator[tuple[Corruption
 
 
 def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
-    """Raise `CommandRefused` if a restore would refuse a generation for its memory. `damage_in` must come first."""
+    """Raise `CommandRefused` if restoring the generation would exceed the memory limit. Call `damage_in` first."""
     for part in chain.from_iterable(generation.databases.values()):
         for files in files_by_period(part.content.files):
             archive.files.check_size(files)
@@ -165,9 +169,9 @@ def check_sizes(archive: Archive, generation: BackupGeneration) -> None:
 def without_unreadable(
     archive: Archive, generation: BackupGeneration, databases: Iterable[str], progress: Progress
 ) -> tuple[BackupGeneration, list[DataFile]]:
-    """Leave out the files of some databases whose rows cannot be read, and also return these files.
+    """Return the generation without the unreadable files of the given databases, and a list of these files.
 
-    The result records their loss, so that continuous queries and pipes keep what they have of those times.
+    The result records their loss, so that continuous queries and pipes keep what they have for those time ranges.
     """
     files = [file for path in databases for part in generation.databases[path] for file in part.content.files]
     progress.begin("verifying", sum(file.size for file in files))

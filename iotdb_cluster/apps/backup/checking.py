@@ -1,4 +1,4 @@
-"""Which old files a backup reads to find damage (`backup --check-every`)."""
+"""Decides which of its existing files a backup rereads to find damage (`backup --check-every`)."""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,20 +14,22 @@ from iotdb_cluster.types.buckets import Buckets
 
 @dataclass(frozen=True, slots=True)
 class CheckPlan:
-    """Each file has its turn in one of `every` consecutive generations. By default, every run reads all files.
+    """Chooses the existing files that one backup run checks for damage.
 
-    A file is also read if `--keep` is about to remove another file with some of its times. That file may be an older
-    copy of the same points, and the only one left if this one is damaged.
+    Each file is checked in one of `every` consecutive runs. By default, every run checks all files.
+
+    A file is also checked if `--keep` is about to remove another file that overlaps it in time. That other file may be
+    an older copy of the same points, and the only one left if the newer file is damaged.
     """
 
     every: int = 1
     generation: int = 0
     outgoing: dict[str, set[tuple[DataFile, Buckets]]] = field(default_factory=dict)
-    """By database: the files that `--keep` removes unless the new generation has them, and the buckets of each."""
+    """By database, the files that `--keep` will remove unless the new generation has them, with their buckets."""
 
     @classmethod
     def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
-        """The plan for the next generation. Afterwards, all but `keep` generations may be removed."""
+        """Make the plan for the next backup run, after which all but `keep` generations may be removed."""
         names = archive.names()
         if every == 1 or not names:
             return cls()
@@ -39,7 +41,10 @@ class CheckPlan:
         return cls(every, number_of(names[-1]) + 1, outgoing)
 
     def due_files(self, database: str, part: BackupPart) -> list[DataFile]:
-        """The files to read among those of a part of the new generation, which have their names in the archive."""
+        """Return the files of a part that this run must check.
+
+        The part's files must already have their names in the backup.
+        """
         staying = {file.name for file in part.content.files}
         removed = _Times(
             file
@@ -53,7 +58,9 @@ class CheckPlan:
 
 
 def damaged_successors(archive: Archive, old: Sequence[str]) -> Iterator[tuple[str, Corruption]]:
-    """The `old` generations that must stay, because the next one that stays has an unusable file which they lack.
+    """Yield the `old` generations that must be kept because a newer one is damaged, each with that damage.
+
+    A generation is kept if the next one that stays has an unusable file which the old one lacks.
 
     So the last generation whose files are all usable is never removed. Files that both generations have need no test:
     their damage is no reason to prefer the older one.
@@ -77,7 +84,10 @@ def _first_damage(archive: Archive, files: Sequence[DataFile]) -> Corruption | N
 
 
 def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile, Buckets]]]:
-    """The files that none of the newest generations has. The new generation will be one of the `keep`."""
+    """Return, by database, the files that none of the newest `keep - 1` generations has.
+
+    The new generation will be kept, too.
+    """
     generations = map(archive.load, reversed(archive.names()))
     staying = {file.name for generation in islice(generations, keep - 1) for file in generation.files}
     outgoing: dict[str, set[tuple[DataFile, Buckets]]] = {}
@@ -90,7 +100,7 @@ def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile
 
 
 class _Times:
-    """The times of some files."""
+    """The time ranges of some files, which can be tested quickly for an overlap with another file."""
 
     def __init__(self, files: Iterable[DataFile]) -> None:
         spans = sorted((file.min_time, file.max_time) for file in files)

@@ -1,6 +1,6 @@
-"""Which series of a published database share a column, and what the columns are called (docs/analyse.md).
+"""Decides which series of a published database share a column, and what the columns are called (docs/analyse.md).
 
-Analysts have the names in their scripts. So a column keeps its name, whichever series come later.
+Analysts use the names in their scripts. So a column keeps its name, whichever series are added later.
 """
 
 from collections import Counter
@@ -18,9 +18,10 @@ RESERVED_NAMES = ("device", "time", "date")
 def shared_columns(
     keys: Iterable[ColumnKey], published: Collection[ColumnKey], apart: Container[ColumnKey]
 ) -> dict[ColumnKey, list[DataType]]:
-    """The columns in their order, each with the types of its series. `published` are the columns of the last run.
+    """Return the columns in their order, each with the types of the series that it holds.
 
-    The numbers of one name share a column, except those that are `apart`, or that were published side by side.
+    `published` has the columns of the last run. Numeric series of one name share a column, except those in `apart`, and
+    those that were published in separate columns before.
     """
     published_types = _numbers_by_name(published)
     columns: dict[ColumnKey, list[DataType]] = {}
@@ -42,7 +43,11 @@ def shared_columns(
 
 
 def column_names(columns: Mapping[ColumnKey, Collection[DataType]], published: Mapping[ColumnKey, str]) -> list[str]:
-    """A new name gets its type as a suffix if other columns have it. Spark and DuckDB ignore the case of letters."""
+    """Return the name of each column, keeping the names that were published before.
+
+    A new name gets its type as a suffix if another column has the same name. Case does not count, because Spark and
+    DuckDB ignore it.
+    """
     taken = set(RESERVED_NAMES)
     kept: dict[ColumnKey, str] = {}
     for key, name in _inherited_names(columns, published).items():
@@ -64,7 +69,7 @@ def column_names(columns: Mapping[ColumnKey, Collection[DataType]], published: M
 
 
 def free_name(wanted: str, taken: set[str]) -> str:
-    """Take a name, or else the first free one with a number. `taken` is in lower case."""
+    """Return `wanted`, or its first free numbered variant, and add the result to the lower-case names in `taken`."""
     choices = chain([wanted], (f"{wanted}_{number}" for number in count(2)))
     name = next(each for each in choices if each.lower() not in taken)
     taken.add(name.lower())
@@ -72,7 +77,10 @@ def free_name(wanted: str, taken: set[str]) -> str:
 
 
 def _inherited_names(columns: Collection[ColumnKey], published: Mapping[ColumnKey, str]) -> dict[ColumnKey, str]:
-    """The published name of each column. The only column of numbers of a measurement keeps it with another type."""
+    """Return the name under which each column was published before.
+
+    If a measurement had only one numeric column, that name is kept even if the column's type has changed.
+    """
     names = {key: published[key] for key in columns if key in published}
     present_types = _numbers_by_name(columns)
     for node, (old, *others) in _numbers_by_name(published).items():

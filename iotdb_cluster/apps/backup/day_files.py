@@ -1,4 +1,4 @@
-"""The files of a published copy: one schema for a database, and one Parquet file for each day in UTC."""
+"""Reads and writes the files of a published copy: one schema per database, and one Parquet file per UTC day."""
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from datetime import date, timedelta
@@ -39,12 +39,12 @@ from iotdb_cluster.types.widening import former_types, wider_types
 
 _EPOCH = date(1970, 1, 1)
 BEFORE_CALENDAR, AFTER_CALENDAR = (date.min - _EPOCH).days - 1, (date.max - _EPOCH).days + 1
-"""Days are counted from 1970. These two stand for all times before the year 1, and after the year 9999."""
+"""The day numbers, counted from 1970, that stand for all times before the year 1 and after the year 9999."""
 OUTSIDE_CALENDAR = (BEFORE_CALENDAR, AFTER_CALENDAR)
 CELLS_IN_MEMORY = 1 << 21
 ROW_GROUP_ROWS = 1 << 17
 TEXT_BYTES_IN_MEMORY = 16 * MIB
-"""Strings of this size end a table in memory, and so a row group."""
+"""The size of strings at which a table in memory is ended, and with it a Parquet row group."""
 
 _TOO_WIDE_REMEDY = "run publish on a machine with more memory, or name only the other databases with --database"
 _FIXED = ("device", "time")
@@ -56,7 +56,7 @@ def directory_of(day: int) -> str:
 
 
 def day_of(directory: str) -> int | None:
-    """The day of a directory. None if `directory_of` gives no such name."""
+    """Return the day number of a directory name such as `date=2024-01-31`, or None if the name has another form."""
     try:
         day = (date.fromisoformat(directory.removeprefix("date=")) - _EPOCH).days
     except ValueError:
@@ -65,11 +65,13 @@ def day_of(directory: str) -> int | None:
 
 
 class DayFormat:
-    """The columns of a database: `device`, `time`, those of the measurements, and one for each tag.
+    """Converts between the rows of one database and the Parquet tables of its published days.
 
-    `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are
-    left out, and their values go into the columns of the wider types. `published` is the schema whose names are
-    kept. The integers of the measurements in `exact` share no column, because it would round one of them.
+    The columns are `device`, `time`, those of the measurements, and one for each tag.
+
+    `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are left
+    out, and their values go into the columns of the wider types. `published` is the schema whose column names are kept.
+    The INT64 series of the measurements in `exact` get a column of their own, because a shared one would round a value.
     """
 
     def __init__(
@@ -139,7 +141,10 @@ class DayFormat:
     # -- writing -------------------------------------------------------------------------------------------------------
 
     def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
-        """Rows with few columns are cut before they get all columns of the database."""
+        """Convert rows to tables with all columns of the database.
+
+        The rows are divided first, because they may grow much wider.
+        """
         for low in range(0, len(rows), self.rows_in_memory):
             yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
 
@@ -152,7 +157,9 @@ class DayFormat:
         return pa.Table.from_arrays(arrays, schema=self.schema)
 
     def _array_of(self, rows: DeviceRows, key: ColumnKey) -> Any:
-        """The values of a column. Raises `IntegerRounded`.
+        """Return the values of one published column as an Arrow array.
+
+        Raises `IntegerRounded` if an integer does not fit exactly.
 
         A row that was published before may have a value in two types. The column's own type has the newer one.
         """
@@ -168,7 +175,10 @@ class DayFormat:
         return parts[0] if len(parts) == 1 else pc.coalesce(*parts)
 
     def write(self, day: int, tables: Iterable[Any], file: BinaryIO) -> int:
-        """Returns the number of rows. Equal rows give equal bytes, however they are divided into tables."""
+        """Write the tables of a day as a Parquet file, and return the number of rows.
+
+        Equal rows give equal bytes, however they are divided into tables.
+        """
         schema, size, rows = self.schema, min(ROW_GROUP_ROWS, self.rows_in_memory), 0
         if day in OUTSIDE_CALENDAR:
             # Readers fail on timestamps that they cannot convert.
@@ -190,7 +200,10 @@ class DayFormat:
     # -- reading -------------------------------------------------------------------------------------------------------
 
     def rows_of(self, table: Any) -> DeviceRows:
-        """Convert published rows back, at least one. They may have an earlier schema. Their tags are remembered."""
+        """Convert a non-empty published table back to rows, and remember their tags.
+
+        The table may have an earlier schema.
+        """
         encoded = table["device"].combine_chunks().dictionary_encode()
         devices, ends = encoded.dictionary.to_pylist(), np.bincount(encoded.indices.to_numpy()).cumsum()
         for key, name in _tags_in(table.schema).items():
@@ -208,7 +221,7 @@ class DayFormat:
         return rows
 
     def outdated_columns(self, earlier: Any) -> dict[ColumnKey, str]:
-        """The names of the columns of a published file whose type no series has any more, because of a widening."""
+        """Return the names of a published file's columns whose type no series has any more after a widening."""
         return {
             key: name
             for key, name in self._measurements_in(earlier).items()
@@ -224,7 +237,7 @@ class DayFormat:
         }
 
     def _measurements_in(self, schema: Any) -> dict[ColumnKey, str]:
-        """The name of each measurement's column in a published file."""
+        """Return the column name of each measurement in the schema of a published file."""
         found: dict[ColumnKey, str] = {}
         for field in list(schema)[len(_FIXED) :]:
             metadata, data_type = field.metadata or {}, _DATA_TYPES[field.type]
@@ -239,7 +252,7 @@ class DayFormat:
 
 
 def _tags_in(schema: Any) -> dict[str, str]:
-    """The name of each tag's column in a published file."""
+    """Return the column name of each tag key in the schema of a published file."""
     return {field.metadata[TAG].decode(): field.name for field in schema if TAG in (field.metadata or {})}
 
 
@@ -252,7 +265,10 @@ def _array(column: Column, data_type: DataType, kind: Any) -> Any:
 
 
 def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator[tuple[int, Iterator[Any]]]:
-    """Divide rows by their day, and keep their order. They wait in the file `spill`, so that each is read once."""
+    """Yield each day with the tables of its rows, which keep their order.
+
+    The rows are buffered in the temporary file `spill`, so that the input is read only once.
+    """
     batches: dict[int, list[int]] = {}
     numbers = count()
     with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:

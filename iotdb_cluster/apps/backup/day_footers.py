@@ -1,4 +1,4 @@
-"""Notes in a published day what `import` needs to restore its series: their tag keys, and their own types.
+"""Builds the footer of a published day, which tells `import` the tag keys and the original types of its series.
 
 Numbers of different types share a column, and a DATE looks like an INT32. A footer names only the series that have
 values in its file. So a new series changes no other day.
@@ -16,24 +16,30 @@ SeriesType = DataType | LogicalType
 
 
 class DayFooters:
-    """Makes the footers of one database."""
+    """Builds the Parquet footers for the published days of one database."""
 
     def __init__(self, series: Iterable[TimeseriesSchema], tag_keys: TagKeys) -> None:
         self._tag_keys = tag_keys
         self._types: dict[str, dict[str, SeriesType]] = {}
-        """By measurement and device."""
+        """The type of each series, by measurement and then by device."""
         self._distinct_types: dict[str, set[SeriesType]] = {}
         for one in series:
             self._add_type(*split_series(one.path), one.logical_type or one.data_type)
 
     def remember(self, earlier: SeriesFooter) -> None:
-        """Take in the footer of a file whose expired rows stay, because the cluster may have lost their series."""
+        """Add the tag keys and types from the footer of a file whose expired rows are kept.
+
+        The cluster may no longer have their series.
+        """
         self._tag_keys = self._tag_keys.after_claims(sorted(earlier.tag_keys))
         for (device, measurement), kind in earlier.types.items():
             self._add_type(device, measurement, kind)
 
     def footer_of(self, table: Any, columns: Mapping[str, tuple[str, SeriesType]]) -> SeriesFooter:
-        """Describe some rows. `columns` has the measurement and the apparent type of each column, by its name."""
+        """Return the footer for the rows of a table.
+
+        `columns` maps each column name to its measurement and its apparent type.
+        """
         footer = SeriesFooter(self._tag_keys.entries_for(table["device"].unique().to_pylist()))
         for name, (measurement, apparent) in columns.items():
             if self._distinct_types.get(measurement, set()) <= {apparent}:

@@ -20,11 +20,17 @@ USUAL_BYTES = DECODED_USUAL_MB * MIB
 
 _VALUE_BYTES = 8
 _STRING_ENCODINGS = frozenset({"PLAIN", "PLAIN_DICTIONARY", "RLE", "RLE_DICTIONARY", "BIT_PACKED"})
-"""Nodes write no others. With shared prefixes, the size of strings would not be known before they are decoded."""
+"""The Parquet encodings of strings that are accepted, which are all that nodes write.
+
+With shared prefixes, the size of the strings would not be known before they are decoded.
+"""
 
 
 def decoded_bytes(path: Path, limit_bytes: int) -> int:
-    """The decoded size of the largest row group of a file, at least. It is exact enough only up to the limit."""
+    """Return a lower bound of the decoded size of a file's largest row group.
+
+    Counting stops once it exceeds `limit_bytes`.
+    """
     with pq.ParquetFile(path) as file:
         metadata = file.metadata
     strings = [at for at in range(metadata.num_columns) if metadata.schema.column(at).physical_type == "BYTE_ARRAY"]
@@ -40,7 +46,10 @@ def decoded_bytes(path: Path, limit_bytes: int) -> int:
 
 
 def _row_group_bytes(file: Any, coded: Any, number: int, strings: list[int], limit_bytes: int) -> int:
-    """`coded` is the same file, and reads all strings as dictionaries."""
+    """Estimate the decoded size of one row group.
+
+    `coded` is the same file as `file`, opened to read strings as dictionaries.
+    """
     row_group = file.metadata.row_group(number)
     least: int = max(row_group.total_byte_size, _VALUE_BYTES * row_group.num_rows * row_group.num_columns)
     if least > limit_bytes:

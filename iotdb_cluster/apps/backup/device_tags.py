@@ -9,7 +9,11 @@ from iotdb_cluster.types.schema import TAG
 
 
 class DeviceTags:
-    """A row has all measurements of a device. So it has the tags of the path, and those that all series share."""
+    """Provides the tags that the published rows of each device get.
+
+    A row has all measurements of a device. So it gets the tags in the device's path, and those that all of the device's
+    series share.
+    """
 
     def __init__(self, runs: Iterable[SeriesRun], tag_keys: TagKeys) -> None:
         self.tag_keys = tag_keys
@@ -22,7 +26,7 @@ class DeviceTags:
             device: {key.removeprefix(TAG): value for key, value in sorted(props) if key.startswith(TAG)}
             for device, props in shared.items()
         }
-        """The shared tags of each device that exists."""
+        """For each existing device, the tags that all its series share."""
         self._remembered: dict[str, dict[str, str]] = {}
         self.keys = {key for device in shared for key in self.of(device)}
 
@@ -32,7 +36,7 @@ class DeviceTags:
         return of_path | self.of_series.get(device, self._remembered.get(device, {}))
 
     def remember(self, key: str, devices: Sequence[str], values: Sequence[str | None]) -> None:
-        """Note a tag of published rows, for the devices that were deleted since."""
+        """Remember the values of a tag from published rows, for the devices that have been deleted since."""
         for device, value in zip(devices, values, strict=True):
             if value is not None and device not in self.of_series:
                 self._remembered.setdefault(device, {})[key] = value

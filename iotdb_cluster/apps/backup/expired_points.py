@@ -30,7 +30,10 @@ def published_schema(place: Place, path: str) -> Any:
 
 
 def readable_schema(place: Place, paths: Iterable[str]) -> Any:
-    """The schema of the first of some published files that is whole, or None. A run replaces the damaged ones."""
+    """Return the schema of the first readable file among `paths`, or None.
+
+    A run of `publish` replaces the damaged files.
+    """
     for path in paths:
         place.fetch(path)
         try:
@@ -43,7 +46,7 @@ def readable_schema(place: Place, paths: Iterable[str]) -> Any:
 
 
 def rounded_measurements(place: Place, paths: Sequence[str], form: DayFormat) -> set[str]:
-    """The measurements of which some published files have an integer that this format would round.
+    """Return the measurements for which the published files have an integer that `form` would round.
 
     The cluster has not checked the integers that had expired. All files are checked before any is replaced, because
     the oldest one tells the next run which columns exist.
@@ -68,7 +71,10 @@ def _has_rounded(file: Any, name: str) -> bool:
 def with_expired_rows(
     tables: Iterable[Any], place: Place, path: str, expired: Mapping[str, int], form: DayFormat
 ) -> Iterator[Any]:
-    """Add the expired rows of a published file to the tables of its day. Where both have a value, the tables count."""
+    """Merge the expired rows of a published file into the new tables of its day.
+
+    Where both have a value, the new one wins.
+    """
     new_rows = (form.rows_of(table) for table in tables if len(table))
     for rows in interleaved([_expired_rows(place, path, expired, form), new_rows], form.rows_in_memory):
         yield from form.tables_of(rows)
@@ -85,7 +91,7 @@ def _expired_rows(place: Place, path: str, expired: Mapping[str, int], form: Day
 
 
 def _batches(file: Any, most_rows: int) -> Iterator[Any]:
-    """Read a published file. Up to 0.9.0, its row groups had no limit in bytes."""
+    """Read a published file in batches of bounded size. Up to release 0.9.0, its row groups had no limit in bytes."""
     for number in range(file.num_row_groups):
         group = file.metadata.row_group(number)
         fitting = group.num_rows * TEXT_BYTES_IN_MEMORY // max(1, group.total_byte_size)

@@ -11,7 +11,10 @@ from iotdb_cluster.types.lost_files import FileLoss
 
 
 class LastCopy(NamedTuple):
-    """The newest generation from before a loss in a database."""
+    """The newest backup generation from before a database lost a data file.
+
+    It may have the last copy of those points.
+    """
 
     name: str
     database: str

@@ -1,4 +1,4 @@
-"""The requests of a merge to a database that is in use."""
+"""Sends the requests with which `restore --merge` reads and writes a database that is in use."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -32,15 +32,18 @@ SeriesTypes = Mapping[str, DataType | LogicalType]
 
 
 class Overlap(NamedTuple):
-    """Rows that the database has for the same device and time as some given rows."""
+    """The rows that the live database already has for the same devices and timestamps as some given rows."""
 
     rows: Positions
-    """Their positions among the given rows."""
+    """The positions of the matching rows among the given rows."""
     columns: Mapping[ColumnKey, Column]
 
 
 class LiveDatabase:
-    """Points are read and written as by any client. So continuous queries, TTLs and moves treat them as usual."""
+    """A database in a running cluster, into which a backup is merged.
+
+    Points are read and written as by any client, so continuous queries, TTLs and moves treat them as usual.
+    """
 
     def __init__(self, calls: ClusterCalls, path: str) -> None:
         self.path = path
@@ -49,7 +52,10 @@ class LiveDatabase:
         self._writes = RowCalls(calls.logins, repeatable=True)
 
     def check_access(self) -> None:
-        """Raise `RequestError` unless this user may merge. To any other, unreadable points would seem to be missing."""
+        """Raise `RequestError` unless this user may merge.
+
+        For any other user, unreadable points would seem to be missing.
+        """
         self._calls.call("mergeSchema", self.path, [], None, True)
 
     def create(self, group_limit: int | None, tag_keys: Sequence[PathKeys]) -> None:
@@ -64,7 +70,10 @@ class LiveDatabase:
                     check(self._calls.call("tagKeys", path, keys).status)
 
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
-        """Create those whose path is free. Returns the series that get no alias, because another one has it."""
+        """Create the series whose paths are free.
+
+        Return those that got no alias because another series has that alias.
+        """
         without_alias: list[str] = []
         for plans in series_calls(self.path, series, state_of(self._calls).format):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
@@ -82,7 +91,7 @@ class LiveDatabase:
         self._calls.call("backupStep", IncompleteRangesChanged(change).encode(), None)
 
     def first_times(self, types: Mapping[str, SeriesTypes], first: int, last: int) -> dict[str, int]:
-        """The time of the first point from `first` to `last`, for those series of some devices that have one."""
+        """Return the first timestamp between `first` and `last` of each series in `types` that has a point there."""
         similar: dict[int, list[str]] = {}
         for device in sorted(types):
             similar.setdefault(id(types[device]), []).append(device)
@@ -104,13 +113,16 @@ class LiveDatabase:
         return {device for block in blocks for device in block.devices}
 
     def types_below(self, path: str) -> dict[str, SeriesTypes]:
-        """The series at or below a device, by device. Similar devices share one mapping."""
+        """Return the types of the series at or below a path, by device.
+
+        Devices with the same series share one mapping.
+        """
         found = self._reads.devices(path + BELOW)
         kinds = [dict(kind.measurements) for kind in found.kinds]
         return {device: kinds[kind] for device, kind in zip(found.paths, found.kind_of.tolist(), strict=True)}
 
     def overlaps(self, rows: DeviceRows) -> Iterator[Overlap]:
-        """Read what the database has at the devices and times of sorted rows."""
+        """Read the values that the database already has at the devices and timestamps of the given sorted rows."""
         names = sorted({name for name, _ in rows.columns})
         for low, high in _scanned_together(len(rows.devices)):
             times = rows.times[rows.bounds(low)[0] : rows.bounds(high - 1)[1]]
@@ -121,7 +133,7 @@ class LiveDatabase:
                 yield Overlap(positions[is_shared], {key: each.where(is_shared) for key, each in block.columns.items()})
 
     def write(self, rows: DeviceRows) -> int:
-        """Returns how many points the cluster has refused as expired. Raises any other refusal."""
+        """Write rows, and return how many points the cluster has refused as expired. Any other refusal is raised."""
         expired = 0
         for piece, _ in block_calls(self.path, rows):
             refused = self._writes.insert_blocks([TableBlock(block_of(piece), np.arange(len(piece)), piece.points)])
@@ -134,7 +146,7 @@ def _stored_type(kind: DataType | LogicalType) -> DataType:
 
 
 def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple[str, int]]:
-    """The series and the value of each partial aggregate of a block that is not null."""
+    """Yield the series path and the timestamp for each non-null partial aggregate in a block."""
     places = np.arange(len(block.devices)).repeat(block.counts)
     for partial in partials:
         if partial.series is not None and (column := block.columns.get(partial.column)) is not None:
@@ -144,7 +156,11 @@ def _times_in(block: DeviceBlock, partials: Sequence[Partial]) -> Iterator[tuple
 
 
 def _scanned_together(device_count: int) -> list[tuple[int, int]]:
-    """Divide devices into the first one, those in the middle, and the last one. Each range excludes its end.
+    """Return the index ranges of the first device, of those in the middle, and of the last one.
+
+    Each range excludes its end.
+
+    Each range is scanned separately.
 
     The first and the last device may continue in other rows, so their times here are often a much shorter range.
     """
@@ -153,9 +169,10 @@ def _scanned_together(device_count: int) -> list[tuple[int, int]]:
 
 
 def _nearest_rows(rows: DeviceRows, first_device: int, block: DeviceBlock) -> Positions:
-    """For each row of a block, the position in `rows` of its device's first row at that time or later, or of its last.
+    """For each row of `block`, return the position in `rows` of its device's first row at that timestamp or later.
 
-    The block is from a scan of the devices of `rows` from the position `first_device` on.
+    If there is no such row, the position is that of the device's last row. The block comes from a scan of the devices
+    of `rows` from the position `first_device` on.
     """
     positions = np.empty(len(block), np.intp)
     begin = 0

@@ -35,7 +35,7 @@ from iotdb_cluster.types.ttl_rules import expired_for
 from iotdb_cluster.types.widening import widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
-"""In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
+"""Codes in place of a live series' type: the merge leaves the series out, or no live series can take its values."""
 
 
 SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
@@ -45,7 +45,7 @@ SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
 @dataclass(frozen=True, slots=True)
 class MergeOptions:
     patterns: Sequence[Pattern] = ()
-    """They match the paths of series in the backup. Without any, all series are chosen."""
+    """The patterns that choose series by their paths in the backup. If there are none, all series are chosen."""
     span: Span = (LEAST_TIME, GREATEST_TIME)
     overwrites: bool = False
     is_dry_run: bool = False
@@ -53,16 +53,16 @@ class MergeOptions:
 
 @dataclass(slots=True)
 class MergeCounts:
-    """What has become of the chosen points. Each one is counted once."""
+    """Counts what a merge has done with the chosen points. Each point is counted once."""
 
     written: int = 0
     overwritten: int = 0
     equal: int = 0
     different: int = 0
-    """The database has another value, and keeps it."""
+    """The number of points for which the database has another value, and keeps it."""
     expired: int = 0
     unfit: Counter[str] = field(default_factory=Counter)
-    """The points that their live series cannot take, by series and reason."""
+    """The number of points that their live series cannot take, keyed by a sentence with the series and reason."""
     new_series: int = 0
 
 
@@ -102,7 +102,10 @@ def check_tag_keys(generation: BackupGeneration, path: str, devices: Iterable[st
 
 
 class Merger:
-    """Merges the chosen series of the database `path` of a generation. `expiry` has the TTL rules of the cluster."""
+    """Merges the chosen series of one database of a backup into a live database.
+
+    `path` names the database in the backup. `expiry` has the cluster's TTL cutoff time for each TTL rule.
+    """
 
     def __init__(
         self,
@@ -124,11 +127,17 @@ class Merger:
         self._progress = progress
         self._saved_devices = chosen.keys()
         self._chosen = {self._renamed(device): own for device, own in chosen.items()}
-        """By the path of the device in the live database, like everything below."""
+        """The chosen measurements of each device.
+
+        From here on, devices are named by their paths in the live database.
+        """
         self._live_types: dict[str, SeriesTypes] = {}
         self._counts = MergeCounts()
         self._has_refusals = False
-        """True if points have expired during the merge. Nobody knows which, so no lost file counts as refilled."""
+        """True if the cluster has refused points as expired during the merge.
+
+        Nobody knows which, so no lost file counts as refilled.
+        """
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
@@ -196,7 +205,10 @@ class Merger:
     # -- points --------------------------------------------------------------------------------------------------------
 
     def _with_live_types(self, rows: DeviceRows) -> DeviceRows:
-        """The chosen points that have not expired, in the types of their live series. The others are counted."""
+        """Return the chosen, unexpired points, converted to the types of their live series.
+
+        Expired and unfit points are counted.
+        """
         types = self._types_by_device(rows.devices)
         expiry = np.array([expired_for(device, self._expiry) for device in rows.devices]).repeat(rows.counts)
         is_expired = (rows.times <= expiry) & (expiry != LEAST_TIME)
@@ -219,7 +231,7 @@ class Merger:
         return replace(rows, columns=columns).with_values()
 
     def _types_by_device(self, devices: Sequence[str]) -> list[dict[str, int]]:
-        """`_stored_types` of each device. It is computed once for those that share their saved and live series."""
+        """Return `_stored_types` for each device, computed once for all devices with the same saved and live series."""
         keys = [(id(self._live_types.get(device)), *map(id, self._chosen[device])) for device in devices]
         types = {key: self._stored_types(device) for key, device in dict(zip(keys, devices, strict=True)).items()}
         return [types[key] for key in keys]
@@ -253,7 +265,7 @@ class Merger:
             counts.different += differing_count
 
     def _write(self, rows: DeviceRows, wanted: Mapping[ColumnKey, Mask]) -> int:
-        """Write some values of the rows. Returns their number, without those that have expired meanwhile."""
+        """Write the values that the masks in `wanted` select. Return their number, less those refused as expired."""
         rows = replace(rows, columns={key: Column(rows.columns[key].values, wanted[key]) for key in wanted})
         rows = rows.with_values()
         expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0
@@ -271,7 +283,10 @@ def _count(flags: Mask) -> int:
 
 
 def _converted(values: Values, saved_type: DataType, live_type: DataType) -> tuple[Values, Mask | bool]:
-    """Numbers in another type, and which of them it holds exactly. A restore must never round."""
+    """Convert numbers to `live_type`, and return them with a mask of those that are exact.
+
+    A restore must never round.
+    """
     if saved_type is live_type:
         return values, True
     with np.errstate(invalid="ignore", over="ignore"):

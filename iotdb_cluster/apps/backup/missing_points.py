@@ -1,7 +1,9 @@
-"""Tells the cluster which points a merge does not bring, and which lost ones it has brought back.
+"""Tells the cluster which points a merge cannot supply, and which lost points it has brought back.
 
-Otherwise a continuous query would take the rest of a window for all of it, and replace the result of the whole window
-(docs/internals/retention.md, "Incomplete ranges").
+A backup may lack a time range, because its points had expired or were lost with a damaged file. After a merge, a
+continuous query would take the remaining points of a window for the whole window, and replace its correct result. So
+such ranges are recorded as *incomplete* before the merge writes any point. When a merge has written all chosen points,
+it records their range as *refilled* (docs/internals/retention.md, "Incomplete ranges").
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,14 +29,18 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import covering_rules, expired_for, rule_for
 
 PATTERNS_MAX = 256
-"""The meta state keeps the ranges for good. So more series are named by their devices, or by the paths above these."""
+"""The most series for which incomplete ranges are recorded one by one, because the meta state keeps them for good.
+
+More series are named by their devices, or by the paths above these.
+"""
 
 
 class MissingPoints:
-    """For the merge of the database `path`, whose backup has these `parts` and the meta state `saved`.
+    """Records in the cluster which time ranges stay incomplete after the merge of one database, and which are refilled.
 
-    `chosen` has the names of the merged series, by their devices in the live database. `skipped` has the times up to
-    which the merge leaves points out, by TTL rule. The cluster may not have deleted its own points of that age yet.
+    The backup of the database `path` has these `parts` and the meta state `saved`. `chosen` has the names of the merged
+    series, by their devices in the live database. `skipped` has the times up to which the merge leaves points out, by
+    TTL rule. The cluster may not have deleted its own points of that age yet.
     """
 
     def __init__(
@@ -53,22 +59,23 @@ class MissingPoints:
         expired = expired_times(saved, path, parts)
         renamed = {renamed_path(path, live.path, rule): time for rule, time in expired.items()}
         self._expired = latest_expiry(renamed, expiry_in(live.path, skipped))
-        """The merge brings no points up to these times."""
+        """For each device or pattern, the time up to which the merge supplies no points."""
         self._records = incomplete_records(saved, path, parts, live.path)
         self._state = live.state()
         self._has_ranges = supports(self._state.format, Feature.INCOMPLETE_RANGES)
 
     def record_before_merge(self) -> None:
-        """The cluster must know this before it gets any point."""
+        """Record the time ranges that the backup lacks. The cluster must know them before it gets any point."""
         if self._records and self._has_ranges:
             self._live.change_ranges(RangesChanged(self._live.path, added=self._records))
         if max(self._expired.values()) != LEAST_TIME:
             self._record_expiry()
 
     def record_refill(self, span: tuple[int, int], saved_at: int) -> None:
-        """After all chosen points of these times were written. Only the times that the backup covers count.
+        """Record that the merge has refilled `span`, once all its chosen points are written.
 
-        These end when the backup was made. A later point stems from a wrong clock, and proves nothing about others.
+        Only the time range that the backup covers counts, and it ends at `saved_at`, when the backup was made. A later
+        point comes from a wrong clock, and proves nothing about other points.
         """
         files = [file for part in self._parts for file in files_within(part, span)]
         if not (files and self._has_ranges):
@@ -82,7 +89,11 @@ class MissingPoints:
             self._live.change_ranges(RangesChanged(self._live.path, refilled=refilled, also_lost=also_lost))
 
     def _record_expiry(self) -> None:
-        """Where the database has no older points at all, it takes over the expiry of the backup, as in a restore."""
+        """Record in the cluster up to which time the backup's points had expired.
+
+        If the live database has no older points at all, it takes over the expiry of the backup, as in a restore.
+        Otherwise, the merged series get incomplete ranges, if the cluster's format has them.
+        """
         live_types = self._live.types_below(self._live.path)
         recorded = dict(self._state.continuous_queries.expired)
         devices_by_rule: dict[str, list[str]] = {}
@@ -102,9 +113,10 @@ class MissingPoints:
             self._live.record_expiry(times)
 
     def _record_ranges(self, types: Mapping[str, SeriesTypes], expired: int) -> None:
-        """A series is incomplete up to the expiry of the backup, unless its own points run across that time.
+        """Record each merged series as incomplete up to `expired`, the expiry time of the backup.
 
-        Then it is incomplete only before its first point. Points run across a time if they are at most a day from it.
+        A series whose live points run across that time is incomplete only before its first point. Points run across a
+        time if there is one within a day before it, and one within a day after it.
         """
         live = self._live
         before = live.first_times(types, max(LEAST_TIME, expired - self._day), expired)
@@ -121,7 +133,10 @@ class MissingPoints:
             live.change_ranges(RangesChanged(live.path, added=(record,)))
 
     def _chosen_patterns(self, live_types: Mapping[str, SeriesTypes]) -> list[str]:
-        """The widest patterns that match only chosen series. If there are too many, some series are left out."""
+        """Return the widest patterns that match only chosen series.
+
+        If there are too many patterns, some series are left out.
+        """
         # These paths have a series below them that the merge has not covered.
         mixed: set[str] = set()
         for device, types in live_types.items():
@@ -141,7 +156,10 @@ def _paths_down_to(device: str, database: str) -> list[str]:
 
 
 def _bounded(lasts: Mapping[str, int], *, is_cut: bool) -> list[SeriesTimes]:
-    """Ranges that cover each series from the beginning to its time."""
+    """Return time ranges that cover each series from the beginning to its time in `lasts`.
+
+    Many series share wider patterns.
+    """
     if len(lasts) <= PATTERNS_MAX:
         return [SeriesTimes(path, LEAST_TIME, last, is_cut) for path, last in sorted(lasts.items())]
     by_rule = dict.fromkeys(covering_rules({split_series(path)[0] for path in lasts}, PATTERNS_MAX), LEAST_TIME)

@@ -1,4 +1,4 @@
-"""A copy of a database consists of parts, each from one replica of one data group.
+"""Defines the parts of a database's backup, each of which comes from one replica of one data group.
 
 The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
 """
@@ -36,7 +36,10 @@ ALL_BUCKETS = frozenset(range(BUCKETS))
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BackupPart:
-    """The devices of some buckets after one entry of their group's log. Its files may have rows of others, too.
+    """The part of a database's backup that comes from one data group: the files, series and deletions of some buckets.
+
+    It shows these buckets as they were after one entry of the group's log. Its files may have rows of other buckets,
+    too.
 
     `node` is the replica that has most of these files. A database that is not spread has one part with all buckets.
     """
@@ -45,9 +48,12 @@ class BackupPart:
     content: MoveContent
     buckets: Buckets
     checksums: Mapping[int, Checksum] = field(default_factory=dict)
-    """Those that the replica knew, by the first time of each period. They also cover rows of other buckets."""
+    """The checksums that the replica knew, by the first time of each period. They also cover rows of other buckets."""
     recent_deletions: tuple[Deletion, ...] = ()
-    """Those of the replica's manifest. They hide no point here, but tell the next backup which deletions are new."""
+    """The recent deletions in the replica's manifest.
+
+    They hide no point here, but tell the next backup which deletions are new.
+    """
 
     def periods(self) -> list[PeriodSummary]:
         return [period.summary(self.checksums.get(period.first)) for period in periods_of(self.content.files, ())]
@@ -59,19 +65,19 @@ class BackupPart:
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class OfferedPart(BackupPart):
     read: Callable[[DataFile, int], bytes]
-    """Returns some bytes of a file from an offset on."""
+    """A function that returns some bytes of a file, from an offset on."""
     history: RemoteHistory | None = None
-    """The offer of a running node."""
+    """The files that a running node offers for copying, or None if the part comes from a stopped node."""
     range_sources: RangeSources | None = None
     """The replicas that serve the time ranges of `history`."""
 
     def renew(self) -> None:
-        """Ask the offer for something small, so that its node keeps the files. Raises `RequestError`."""
+        """Keep the node's offer alive with a small request, so that the node keeps the files. Raises `RequestError`."""
         if self.history is not None and self.content.files:
             drive(self.history.periods(self.content.files[0].database, LEAST_TIME, LEAST_TIME), MonotonicClock())
 
     def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
-        """Make a verified copy of one of its files."""
+        """Copy one of the part's files to `path` on `disk`, and verify the copy."""
 
         async def read(offset: int) -> bytes:
             chunk = self.read(file, offset)
@@ -82,7 +88,10 @@ class OfferedPart(BackupPart):
 
 
 def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
-    """What a store has of some buckets of a database. Another generation than that of `state` does not count."""
+    """Return what a store has of some buckets of a database.
+
+    The result is empty if the store has another generation (incarnation) of the database than `state`.
+    """
     if not has_database(manifest, state, database):
         return MoveContent(manifest.covered)
     return content_of_buckets(manifest, database, buckets)
@@ -106,7 +115,7 @@ def losses_in(parts: Iterable[BackupPart]) -> set[FileLoss]:
 
 
 def expired_times(state: MetaState, path: str, parts: Sequence[BackupPart]) -> dict[str, int]:
-    """How far times to live may ever have deleted the points of a database, by device or pattern."""
+    """Return the latest time up to which TTLs may ever have deleted points of a database, by device or pattern."""
     expired = dict(state.continuous_queries.expired)
     for database in (database for part in parts for database in part.content.databases):
         last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
@@ -117,7 +126,10 @@ def expired_times(state: MetaState, path: str, parts: Sequence[BackupPart]) -> d
 def incomplete_records(
     state: MetaState, path: str, parts: Sequence[BackupPart], target: str
 ) -> tuple[IncompleteRecord, ...]:
-    """What a database was known to lack, for its copy at `target`. Its meta group may not have heard of every loss."""
+    """Return the records of the time ranges that a saved database was known to lack, renamed for its copy at `target`.
+
+    The losses in `parts` are included, because the meta group may not have heard of every loss.
+    """
     records = {loss.id: IncompleteRecord.of_loss(path, loss) for loss in sorted(losses_in(parts))}
     records |= {record.id: record for record in state.continuous_queries.incomplete if record.database == path}
     return tuple(record.moved_to(target) for record in records.values())

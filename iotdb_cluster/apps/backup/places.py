@@ -15,7 +15,10 @@ from iotdb_cluster.system.temporary_files import temporary_directory
 
 _COPY_BYTES = 8 << 20
 _RENAME_MAX_BYTES = 5 << 30
-"""S3 renames an object by one request that copies it, and refuses that for larger ones."""
+"""The size of the largest object that S3 can rename.
+
+A rename is one copy request, which S3 refuses for larger objects.
+"""
 _UPLOAD_PREFIX = ".upload-"
 
 _FOREIGN_NAME = re.compile(
@@ -23,17 +26,21 @@ _FOREIGN_NAME = re.compile(
     r"|\$RECYCLE\.BIN|System Volume Information|Thumbs\.db|desktop\.ini|\.DS_Store|\.fseventsd|\.Spotlight-V100",
     re.IGNORECASE,
 )
-"""File systems, file servers and desktops put these into a directory that its user thinks is empty."""
+"""Matches the names that file systems, file servers and desktops put into a directory that its user thinks is empty."""
 
 _KEYS = re.compile(r"(?<=://)([^/]*:.*|[^/]*)@", re.DOTALL)
-"""The `KEY:SECRET@` of an address. A secret may have any character, even one that makes the address invalid."""
+"""Matches the `KEY:SECRET@` of an address. A secret may have any character, even one that makes the address invalid."""
 
 
 class Place:
-    """A directory. Files are read and written through `disk`; `fetch` and `store` must surround that for a bucket."""
+    """A directory that holds a backup or a published copy, and the base class of `Bucket`.
+
+    Files are read and written through `disk`. Call `fetch` before reading and `store` after writing, because the `disk`
+    of a bucket is only temporary.
+    """
 
     checks_itself = False
-    """True if the place notices and repairs decay, so that a backup need not read its old files."""
+    """True if the storage notices and repairs corruption by itself, so that a backup need not reread its old files."""
 
     def __init__(self, name: str, disk: RealDisk, *, is_private: bool = False) -> None:
         self.name = name
@@ -41,7 +48,7 @@ class Place:
         self._is_private = is_private
 
     def sizes(self, directory: str) -> dict[str, int]:
-        """The files and directories in a directory, by name."""
+        """Return the size of each file and subdirectory in a directory, by name."""
         prefix, found = f"{directory}/" if directory else "", {}
         for name in self.disk.list_directory(directory):
             with suppress(FileNotFoundError):  # Another command has removed it meanwhile.
@@ -58,16 +65,16 @@ class Place:
         return all(level.stat().st_mode & 0o011 for level in levels)
 
     def fetch(self, path: str) -> None:
-        """Bring a file to `disk`, if it exists."""
+        """Make a file available on `disk`, if it exists. For a local directory, there is nothing to do."""
 
     def store(self, path: str) -> None:
-        """Keep a complete file of `disk`. It appears at once."""
+        """Make a finished file of `disk` a permanent part of this location. Readers never see a partial file."""
         if self._is_private:
             _keep_from_others(self.disk.root / path)
             _keep_from_others((self.disk.root / path).parent)
 
     def release(self, path: str) -> None:
-        """A fetched file is no longer needed on `disk`."""
+        """Free the temporary copy that `fetch` has made of a file. For a local directory, there is nothing to do."""
 
     def remove(self, path: str) -> None:
         self.disk.remove(path)
@@ -95,7 +102,7 @@ class Place:
 
 
 class Bucket(Place):
-    """A prefix in an object store. `disk` is a temporary directory."""
+    """An S3 prefix that holds a backup or a published copy. Files pass through the temporary directory `disk`."""
 
     checks_itself = True
 
@@ -133,7 +140,9 @@ class Bucket(Place):
                 shutil.copyfileobj(source, copy, _COPY_BYTES)
 
     def store(self, path: str) -> None:
-        """Upload under a name that readers ignore, and then rename.
+        """Upload a file under a name that readers ignore, and then rename it.
+
+        A file that is too large for that is uploaded directly.
 
         Arrow cannot abort an upload. It completes an abandoned one with the bytes that it has got.
         """
@@ -190,7 +199,7 @@ class Bucket(Place):
 
 
 def _connect(uri: str) -> tuple[Any, str]:
-    """The client for a bucket, and the path of the address in it."""
+    """Return the S3 client for an address, and the path within the object store."""
     from pyarrow import fs
 
     found: tuple[Any, str] = fs.FileSystem.from_uri(uri)
@@ -220,7 +229,7 @@ def _keep_from_others(path: Path) -> None:
 
 @contextmanager
 def scratch_disk() -> Iterator[RealDisk]:
-    """A temporary directory that only this user can read."""
+    """Provide a temporary directory that only this user can read."""
     with temporary_directory("iotdb-cluster-") as name, closing(RealDisk(Path(name))) as disk:
         yield disk
 
@@ -229,7 +238,9 @@ def scratch_disk() -> Iterator[RealDisk]:
 def open_place(
     name: str, what: str, marks: Collection[str], *, to_write: bool, is_private: bool = False
 ) -> Iterator[Place]:
-    """A directory or an `s3://` address that is empty, or has one of the names in `marks`. Raises `CommandRefused`.
+    """Open a directory or an `s3://` address, which must be empty or contain one of the names in `marks`.
+
+    Raises `CommandRefused` otherwise.
 
     A directory to write to is created and locked. If it `is_private`, only the owner may enter the subdirectories
     `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point.

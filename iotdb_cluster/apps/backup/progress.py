@@ -1,11 +1,11 @@
-"""How long work tells the person at the terminal what it does."""
+"""The interface through which a long operation reports its progress to the user at the terminal."""
 
 from typing import Protocol
 
 
 class Progress(Protocol):
     def begin(self, what: str, total: int) -> None:
-        """A step of `total` units begins, and the one before it is over."""
+        """End the previous step, and begin one that has `total` units of work."""
 
     def advance(self, count: int) -> None: ...
 

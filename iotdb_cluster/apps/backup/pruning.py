@@ -1,4 +1,4 @@
-"""Removes old generations, except those that a restore needs, and the last ones that have the rows of a lost file.
+"""Removes old backup generations, except those that a restore needs, and the last ones with the rows of a lost file.
 
 A restore cannot lock the backup: a bucket has no locks, and an interrupted restore has no process. So it adds a marker,
 and then reads its generation. Pruning removes a generation, and then reads the markers again. Therefore either the
@@ -22,14 +22,17 @@ from iotdb_cluster.errors import CommandRefused, Corruption
 
 @dataclass(slots=True)
 class Hold:
-    """The claim of a restore on its generation."""
+    """A restore's claim on a backup generation, which keeps that generation from being pruned."""
 
     is_unfinished: bool
-    """True if a cluster may have a part of the restore. Then the marker stays when the command ends."""
+    """True if a cluster may hold a partial restore. The marker file then stays when the command ends."""
 
     @contextmanager
     def until_finished(self) -> Iterator[None]:
-        """For the work that changes a cluster. If it fails, the marker stays for the repetition."""
+        """Mark the restore as unfinished while the block changes a cluster.
+
+        If the block fails, the marker stays for the next attempt.
+        """
         self.is_unfinished = True
         yield
         self.is_unfinished = False
@@ -37,7 +40,10 @@ class Hold:
 
 @contextmanager
 def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], None]) -> Iterator[Hold]:
-    """Keep a generation from being pruned. Runs with the same `task` share a marker, so a repetition removes it."""
+    """Keep a generation from being pruned while the block runs, by means of a marker file.
+
+    Runs with the same `task` share a marker, so a repeated restore removes the marker of an interrupted one.
+    """
     token = hashlib.sha256(repr(list(task)).encode()).hexdigest()[:16]
     try:
         hold = Hold(is_unfinished=not archive.add_marker(name, token))
@@ -55,7 +61,9 @@ def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], 
 
 
 def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Corruption], None]) -> list[str]:
-    """Keep the newest readable generations, and those that are still needed. Returns a line about each older one.
+    """Remove all generations but the newest `keep` readable ones and those still needed.
+
+    Return a line about each older one.
 
     `state` is that of the cluster. It knows its unfinished restores, even if they could not write a marker.
     A damaged generation may name any data file, which may be an only copy. So no file is removed while one is left.

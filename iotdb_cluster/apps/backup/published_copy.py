@@ -36,27 +36,30 @@ _BEFORE_LOSS = "_before_loss"
 _KEEP_EXPIRED = "keep-expired"
 _PART = f"{RECORDS}/part"
 _NUMBER = re.compile(r"\.\.\d+\Z")
-"""No path of a database ends like this, because a node is never empty."""
+"""Matches the suffix, such as `..2`, of a numbered directory.
+
+No database path ends like this, because its levels are never empty.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What the days of a database were made from."""
+    """The record of what a database's published days were made from, by which the next run finds changed days."""
 
     cluster: str = ""
     nodes: list[tuple[int, int]] = field(default_factory=list)
-    """Data groups, each with the replica that was read."""
+    """Pairs of a data group and the node whose replica was read."""
     inputs: dict[str, Span] = field(default_factory=dict)
-    """The days of each data file, by a digest of the file and its deletions."""
+    """The first and last day of each data file, keyed by a digest of the file and its deletions."""
     days: list[int] = field(default_factory=list)
     stale: list[Span] = field(default_factory=lambda: [ALL_DAYS])
-    """The days that a run has begun to change."""
+    """The ranges of days that may be out of date, because a run has begun to change them."""
     columns: str = ""
     """A digest of the schema. Before 0.8, it also covers the tags and widened series of all devices."""
     expired: dict[str, int] = field(default_factory=dict)
     """The last time whose points the copy keeps, by device or pattern."""
     devices: dict[str, PublishedDevice] | None = None
-    """None before 0.8."""
+    """The tag digest and the days of each published device. None in a record from before release 0.8."""
     periods: PublishedPeriods = field(default_factory=dict)
 
 
@@ -64,7 +67,7 @@ class PublishedCopy:
     def __init__(self, place: Place) -> None:
         self.place = place
         self.records: dict[str, Record] = {}
-        """By database."""
+        """The record of each published database, by its path."""
         self._directories: dict[str, str] = {}
         names = place.sizes(RECORDS)
         self.keeps_expired = _KEEP_EXPIRED in names
@@ -76,7 +79,10 @@ class PublishedCopy:
                 self.records[database] = _decoded_record(place.read(f"{RECORDS}/{name}"))
 
     def set_keeps_expired(self, *, keeps: bool) -> None:
-        """The copy remembers this. Otherwise one run without the option would delete what no cluster has any more."""
+        """Store in the copy whether it keeps expired points.
+
+        Otherwise, one run without the option would delete points that no cluster has any more.
+        """
         if keeps and not self.keeps_expired:
             self.place.write(f"{RECORDS}/{_KEEP_EXPIRED}", b"")
         if self.keeps_expired and not keeps:
@@ -84,7 +90,10 @@ class PublishedCopy:
         self.keeps_expired = keeps
 
     def directory_of(self, database: str) -> str:
-        """It differs from all others on any file system, also on that of an analyst who downloads the copy."""
+        """Return the name of a database's directory in the copy.
+
+        The name differs from all others on any file system, including that of an analyst who downloads the copy.
+        """
         if database not in self._directories:
             taken = set(map(_folded, self._directories.values()))
             choices = chain([database], (f"{database}..{number}" for number in count(2)))
@@ -98,7 +107,7 @@ class PublishedCopy:
         return f"{directory}/{directory_of(day)}/{DAY_FILE}"
 
     def days_of(self, database: str) -> set[int]:
-        """The days that have a file."""
+        """Return the days for which the copy has a file of this database."""
         present = self.place.files_below(self.directory_of(database)) | self.place.files_below(_SET_ASIDE)
         days = {*OUTSIDE_CALENDAR, *(day_of(path.split("/")[1]) for path in present)}
         return {day for day in days if day is not None and self.path_of(database, day) in present}
@@ -108,7 +117,7 @@ class PublishedCopy:
         self.records[database] = record
 
     def replace_day(self, database: str, day: int, new: Path) -> bool:
-        """Copy a file to its place. Returns False if the day has these bytes already."""
+        """Replace the file of a day with `new`. Return False, and change nothing, if it already has the same bytes."""
         place, path = self.place, self.path_of(database, day)
         place.fetch(path)
         if place.disk.exists(path) and filecmp.cmp(place.disk.root / path, new, shallow=False):
@@ -121,7 +130,10 @@ class PublishedCopy:
         return _marker_of(loss) in self.place.sizes(RECORDS)
 
     def save_before_loss(self, database: str, days: Iterable[int], loss: FileLoss) -> str:
-        """Copy days to a directory that no later run changes, and return it. No day may change until this has ended."""
+        """Copy days to a directory that no later run changes, and return its path.
+
+        No day may change until this has finished.
+        """
         directory = f"{_BEFORE_LOSS}/{loss.id.hex()}"
         for day in days:
             path = self.path_of(database, day)
@@ -161,12 +173,18 @@ def _marker_of(loss: FileLoss) -> str:
 
 
 def _folded(name: str) -> str:
-    """Names that a file system may take for the same one. macOS also ignores how an accent is encoded."""
+    """Normalize a name, so that names which a file system may confuse become equal.
+
+    File systems may ignore case, and macOS also ignores how an accent is encoded.
+    """
     return unicodedata.normalize("NFD", name).upper().casefold()
 
 
 def _decoded_record(data: bytes) -> Record:
-    """With a damaged record, all days are made again."""
+    """Decode the record of a published database.
+
+    A damaged one gives an empty record, so that all days are written again.
+    """
     try:
         found = dict(json.loads(data))
         found.pop("node", None)  # Earlier releases named one replica.

@@ -1,7 +1,7 @@
-"""Which days of a published copy depend on which device.
+"""Tracks which days of a published copy depend on which device.
 
-Besides its points, a device gives each of its rows its tags, and the columns into which its widened series go. If these
-change, only the days with rows of that device can differ. A new device changes no day but by its points.
+A device determines the tags of its rows, and the columns into which its widened series go. If these change, only the
+days with rows of that device can differ. A new device changes a day only by its points.
 """
 
 import hashlib
@@ -22,17 +22,20 @@ class PublishedDevice(NamedTuple):
 
 
 class PublishedDevices:
-    """The devices that have had rows in the copy of a database, during one run."""
+    """Tracks during one run of `publish` on which days each device has rows, and whether its tags or types changed."""
 
     def __init__(self, before: Mapping[str, PublishedDevice], tags: DeviceTags, parts: Sequence[BackupPart]) -> None:
         self._before = before
         self._days: dict[str, Span] = {device: (each.first_day, each.last_day) for device, each in before.items()}
         widened = {device: sorted(keys) for part in parts for device, keys in part.widened_series().of_device.items()}
         self._digests = {device: _digest(tags.of(device), widened.get(device)) for device in tags.of_series}
-        """Of the devices that exist."""
+        """A digest of the tags and widened series of each existing device."""
 
     def outdated_days(self) -> list[Span]:
-        """The days of the devices that have changed. The points of a deleted device go with its deletion."""
+        """Return the ranges of days of the devices whose tags or widened series have changed.
+
+        Deleted devices are left out, because their deletions already mark their days as changed.
+        """
         return [
             (before.first_day, before.last_day)
             for device, before in self._before.items()
@@ -40,11 +43,14 @@ class PublishedDevices:
         ]
 
     def assume_all_in(self, days: Span) -> None:
-        """For a copy whose record does not say where the devices have rows."""
+        """Assume that every device has rows on all these days.
+
+        This is for an old record that does not list the devices.
+        """
         self._days = dict.fromkeys(self._digests, days)
 
     def noting(self, day: int, tables: Iterable[Any]) -> Iterator[Any]:
-        """Pass on the tables of a day, and note their devices."""
+        """Yield the tables of a day unchanged, and record that their devices have rows on that day."""
         for table in tables:
             for device in table["device"].unique().to_pylist():
                 first, last = self._days.get(device, (day, day))
@@ -52,7 +58,11 @@ class PublishedDevices:
             yield table
 
     def to_record(self, *, keeps_deleted: bool) -> dict[str, PublishedDevice]:
-        """If the copy keeps expired rows, a deleted device can return with other tags, so it stays in the record."""
+        """Return the entries of the devices for the saved record.
+
+        With `keeps_deleted`, deleted devices stay in it. A copy that keeps expired rows needs them, because such a
+        device can return with other tags.
+        """
         found = {}
         for device, days in self._days.items():
             if device in self._digests or keeps_deleted:

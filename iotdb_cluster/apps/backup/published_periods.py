@@ -1,4 +1,4 @@
-"""Finds the times whose points are the same as in the last run of `publish`, whatever files have them now."""
+"""Finds the time ranges whose points are the same as in the last run of `publish`, whichever files hold them now."""
 
 import hashlib
 from collections.abc import Mapping, Sequence
@@ -11,7 +11,10 @@ from iotdb_cluster.types.spans import Span, pair_up
 
 
 class PublishedPeriod(NamedTuple):
-    """A period of a replica. `points` and `total` are None if the replica did not know its checksum."""
+    """A time range of a replica with its checksum, as `publish` last saw it.
+
+    `points` and `total` are None if the checksum was unknown.
+    """
 
     first: int
     last: int
@@ -24,7 +27,7 @@ class PublishedPeriod(NamedTuple):
 
 
 PublishedPeriods = Mapping[str, Sequence[PublishedPeriod]]
-"""For each part of a database, by a digest of its buckets."""
+"""The checksummed time ranges of each part of a database, keyed by a digest of the part's buckets."""
 
 
 def periods_in(parts: Sequence[BackupPart]) -> PublishedPeriods:
@@ -38,7 +41,7 @@ def periods_in(parts: Sequence[BackupPart]) -> PublishedPeriods:
 
 
 def times_that_may_differ(before: PublishedPeriods, now: PublishedPeriods) -> list[Span]:
-    """The time ranges whose checksums differ, or are unknown."""
+    """Return the time ranges whose checksums differ between two runs, or are unknown."""
     if before.keys() != now.keys():
         return [(LEAST_TIME, GREATEST_TIME)]
     spans: list[Span] = []

@@ -1,10 +1,16 @@
-"""Brings a copy for analysts up to date (docs/analyse.md).
+"""Brings a published copy, the Parquet files for analysts, up to date (docs/analyse.md).
 
-A day is made again if a data file or a deletion that concerns it is new or gone, unless checksums show that its points
-are the same. It is also made again if one of its devices has changed. It is replaced only if it differs.
+The copy has one file for each database and day, but the cluster's data files may span many days, and compaction
+replaces them. The task is to write only the days that have changed. A day is made again if a data file or a deletion
+that concerns it is new or gone, unless checksums show that its points are the same. It is also made again if one of its
+devices has changed. Its file is replaced only if the new one differs.
 
-A saved record is true for all days that it does not call stale. A run first marks the days that it will make, and then
-saves its new record again and again with fewer stale days. So the next run needs no rule for an interrupted one.
+Each database has a saved `Record` of what its days were made from. The invariant is that the record is true for all
+days that it does not call *stale*. A run first marks the days that it will make as stale, and then saves its new record
+again and again with fewer stale days. So the next run needs no special rule for an interrupted one.
+
+The stale days are made in *windows*: groups of days whose data files are downloaded together. An *offer* is the set of
+files that a replica keeps available for this download.
 """
 
 import hashlib
@@ -46,14 +52,20 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span, intersection, meets, union
 
 WINDOW_BYTES = 256 << 20
-"""About so many bytes of data files are in the temporary directory at a time."""
+"""The approximate size of the data files that are in the temporary directory at one time."""
 SAVE_FACTOR = 20
-"""A run works so many times as long as its last save took, before it saves again. A record may have megabytes."""
+"""The interval between two saves of the record, as a multiple of the time that the last save took.
+
+A record may have megabytes.
+"""
 RENEW_S = 30
-"""An offer ends if nobody asks it, and the days of one window may take longer than that."""
+"""The interval in seconds at which the nodes' offers of files are renewed.
+
+An offer ends if nobody uses it, and writing the days of one window may take longer than that.
+"""
 _Input = tuple[OfferedPart, DataFile]
 _Window = tuple[list[Span], list[_Input]]
-"""Ascending spans of days that are made together, and all files with times of them."""
+"""Ascending ranges of days that are written together, and all data files that overlap them."""
 T = TypeVar("T")
 
 
@@ -64,7 +76,10 @@ class _Update:
     path: str
     form: DayFormat
     expired: dict[str, int]
-    """Empty unless the copy keeps expired points."""
+    """The last time whose expired points the copy keeps, by device or pattern.
+
+    It is empty unless the copy keeps expired points.
+    """
     days: set[int]
     """The days that have a file."""
     devices: PublishedDevices
@@ -88,7 +103,10 @@ class Publisher:
     progress: Progress
 
     def publish(self, path: str) -> tuple[int, int]:
-        """Returns how many days of a database have changed, and how many it has."""
+        """Bring the copy of one database up to date.
+
+        Return how many of its days have changed, and how many days it has.
+        """
         copy, directory = self.copy, self.copy.directory_of(path)
         if copy.records.get(path, Record()).cluster not in ("", self._cluster):
             raise CommandRefused(
@@ -116,7 +134,11 @@ class Publisher:
         return self.source.state.cluster_id.hex()
 
     def _update(self, changed: set[int], path: str, parts: Sequence[OfferedPart]) -> None:
-        """Integers are checked while they are written. One that would be rounded makes the database begin again."""
+        """Write the outdated days of a database, and add those that have changed to `changed`.
+
+        Integers are checked while they are written. If one would be rounded, the database begins again with a separate
+        column for such integers.
+        """
         update, new_form = self._prepare(path, parts, self.copy.records.get(path, Record()))
         update.changed = changed
         while True:
@@ -182,7 +204,10 @@ class Publisher:
             self._save(update, record, unread)
 
     def _save(self, update: _Update, record: Record, unread: list[Span]) -> None:
-        """`unread` are the stale days after the last one that was made. An earlier one stays stale if it had no row."""
+        """Save the record with the progress so far.
+
+        `unread` has the stale days after the last one that was written. An earlier day stays stale if it had no rows.
+        """
         begun_at_s = time.monotonic()
         stale = union([*unread, *((day, day) for day in update.unmade)])
         devices = update.devices.to_record(keeps_deleted=self.copy.keeps_expired)
@@ -192,7 +217,7 @@ class Publisher:
     def _days_with_rows(
         self, update: _Update, parts: Sequence[OfferedPart], windows: Sequence[_Window]
     ) -> Iterator[tuple[int, Iterator[Any]]]:
-        """The days of the windows at which the cluster has rows, in ascending order, each with its tables."""
+        """Yield the days of the windows on which the cluster has rows, in ascending order, each with its tables."""
         path, form = update.path, update.form
         self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
         self.scratch.remove_directory("files")  # another replica has other files under the same names
@@ -207,7 +232,10 @@ class Publisher:
     def _prepare(
         self, path: str, parts: Sequence[BackupPart], before: Record
     ) -> tuple[_Update, Callable[..., DayFormat]]:
-        """Also returns a function that makes the format again for other `exact` measurements."""
+        """Return the initial state for publishing a database, and a function that rebuilds its column format.
+
+        The function takes another set of `exact` measurements.
+        """
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
         tags = DeviceTags(runs_in(parts), state.tag_keys)
@@ -245,7 +273,7 @@ class Publisher:
             )
 
     def _has_same_columns(self, before: Record, path: str, form: DayFormat, parts: Sequence[BackupPart]) -> bool:
-        """Otherwise every day may differ."""
+        """Return True if the columns are the same as in the last run. If they are not, every day may differ."""
         if before.devices is None:
             return before.columns == self._digest_before_0_8(path, form, parts)
         return before.columns == self._columns_digest(form)
@@ -264,7 +292,10 @@ class Publisher:
     def _rows(
         self, part: OfferedPart, root: str, path: str, inputs: list[_Input], times: list[Span]
     ) -> Iterator[DeviceRows]:
-        """Pull the files of one part among `inputs`, and remove its other ones."""
+        """Download the files that a part has among `inputs`, and return their rows within `times`.
+
+        Its other downloads are removed.
+        """
         directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
         for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
             self.scratch.remove(f"{directory}/{name}")
@@ -275,7 +306,10 @@ class Publisher:
         return _only_within(rows, times)
 
     def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:
-        """Give a day the rows that the cluster has, and its expired ones. Without any row, it is removed."""
+        """Write the file of a day from the cluster's rows and the expired rows that are kept.
+
+        A day without rows is removed.
+        """
         copy, path, new = self.copy, update.path, self.scratch.root / DAY_FILE
         if update.may_have_expired_rows(day):
             tables = with_expired_rows(tables, copy.place, copy.path_of(path, day), update.expired, update.form)
@@ -293,7 +327,10 @@ class Publisher:
 
 
 def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[DeviceRows]:
-    """The days between the spans of a window must not be made, because it may lack some of their files."""
+    """Yield only the rows within the time ranges `times`.
+
+    The days between the ranges of a window must not be written, because the window may lack some of their files.
+    """
     for rows in pieces:
         is_wanted = times_within(rows.times, times)
         if is_wanted is None:
@@ -303,7 +340,7 @@ def _only_within(pieces: Iterable[DeviceRows], times: list[Span]) -> Iterator[De
 
 
 def _renewing(items: Iterable[T], update: _Update, parts: Sequence[OfferedPart]) -> Iterator[T]:
-    """Pass items on, and keep the offers alive meanwhile."""
+    """Yield the items unchanged, and regularly renew the nodes' offers of files meanwhile."""
     for item in items:
         if time.monotonic() >= update.renew_at_s:
             for part in parts:
@@ -324,7 +361,10 @@ def _digest(*values: object) -> str:
 
 
 def _input_digest(part: BackupPart, file: DataFile) -> str:
-    """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
+    """Return a digest of a data file, its version, the part's buckets, and the deletions that affect the file.
+
+    The version counts because a later file may repeat an earlier one, and so overwrite others.
+    """
     hiding = [
         (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
         for each in part.content.deletions
@@ -334,7 +374,10 @@ def _input_digest(part: BackupPart, file: DataFile) -> str:
 
 
 def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[_Window]:
-    """Divide the stale days by the size of their files. A tile has many days, so a gap does not end a window."""
+    """Divide the stale days into windows whose data files have about `WINDOW_BYTES`.
+
+    A gap between stale days does not end a window, because one file (a tile) may span many days.
+    """
     files = sorted((file for file, days in days_of.items() if meets(days, stale)), key=days_of.__getitem__)
     starts = [BEFORE_CALENDAR]
     size = 0

@@ -38,7 +38,10 @@ from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 @dataclass(frozen=True, slots=True)
 class Restorer:
-    """`targets` has the new path of each database to restore, by its path in the backup."""
+    """Restores databases from one backup generation into a running cluster.
+
+    `targets` has the new path of each database to restore, by its path in the backup.
+    """
 
     calls: Calls
     archive: Archive
@@ -46,10 +49,16 @@ class Restorer:
     targets: Mapping[str, str]
     progress: Progress
     attempt: str
-    """Differs for each run. A run stops when a later one has taken over, because a DROP may lie between them."""
+    """An id that differs for each run.
+
+    A run stops when a later one has taken over, because a DROP may lie between them.
+    """
 
     def check(self) -> list[str]:
-        """The databases that are still to do. Raises `CommandRefused` if one of them has no place in the cluster."""
+        """Return the databases that still have to be restored.
+
+        Raises `CommandRefused` if the cluster cannot take one of them.
+        """
         state = state_of(self.calls)
         check_precision(self.generation, state)
         return [path for path in self.targets if self._is_to_do(state, path)]
@@ -102,7 +111,7 @@ class Restorer:
         return False
 
     def _expiry_after_restore(self, path: str, now_ms: int, *, with_ttl: bool) -> dict[str, int]:
-        """The last time that may expire, by device or pattern of the target."""
+        """Return the latest time that may expire right after the restore, by device or pattern of the target."""
         target = self.targets[path]
         renamed = partial(renamed_path, path, target)
         saved = self.generation.state
@@ -167,12 +176,12 @@ class Restorer:
         )
 
     def restore_accounts(self) -> None:
-        """Add the users and roles that the cluster lacks. Its administrator keeps the password."""
+        """Add the users and roles that the cluster lacks. The cluster's administrator keeps the current password."""
         accounts = replace(self.generation.state.accounts, main_secret="")
         self.calls.call("backupStep", encode_step(AccountsRestored(accounts)), None)
 
     def restore_rules(self, *, with_ttl: bool) -> None:
-        """Add the continuous queries that the cluster lacks, and the times to live that belong to no one database."""
+        """Add the continuous queries that the cluster lacks, and the TTL rules that lie above the databases."""
         state, saved, ttls = state_of(self.calls), self.generation.state, []
         wanted_ttls = saved.ttls.entries if with_ttl else ()
         for rule, ttl_ms in wanted_ttls:
@@ -207,14 +216,14 @@ def check_precision(generation: BackupGeneration, state: MetaState) -> None:
 
 
 def group_limit_of(generation: BackupGeneration, path: str) -> int | None:
-    """Over how many data groups a database is spread again. None leaves that to the cluster."""
+    """Return over how many data groups a restored database may be sharded, or None to let the cluster decide."""
     # The parts may be newer than the saved state, which then does not know that the database is spread.
     default = ALL_GROUPS if any(_twins(generation.databases[path])) else None
     return generation.state.placement.limits.get(path, default)
 
 
 def _ways_around(state: MetaState, path: str, target: str) -> str:
-    """The advice for a database that exists."""
+    """Return the advice for a user who tries to restore a database that already exists."""
     ways = f"Add the points that it lacks with --merge, or restore beside it with --database {path} --as {target}_old"
     writers = [query.name for query in state.continuous_queries.queries if overlap(query.writes, [target + BELOW])]
     if writers:
@@ -223,7 +232,10 @@ def _ways_around(state: MetaState, path: str, target: str) -> str:
 
 
 def _twins(parts: Sequence[BackupPart]) -> Iterator[tuple[str, str]]:
-    """Pairs of a series and a device at or below its path. Only different buckets keep them independent."""
+    """Yield the pairs of a series and a device at or below that series' path.
+
+    Only different buckets keep the two independent.
+    """
     names_by_device: dict[str, list[set[str]]] = {}
     for run in runs_in(parts):
         names = {each.name for each in run.measurements}

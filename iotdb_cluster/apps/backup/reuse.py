@@ -1,4 +1,4 @@
-"""Lets a generation keep files of the one before it, although the replica that it reads has other files.
+"""Lets a new backup generation keep files of the previous one, even if the replica has the same points in other files.
 
 Each replica flushes and merges at its own moments. So without this, a backup would copy everything again whenever its
 usual replica is off, or has written its history again as tiles.
@@ -25,13 +25,18 @@ from iotdb_cluster.types.periods import Checksum, PeriodSummary
 from iotdb_cluster.types.spans import Pair, pair_up
 
 _LARGER_MAX = 2
-"""Files are not kept if they are so many times larger than the replica's. Most of their points are then deleted."""
+"""The factor by which saved files may be larger than the replica's and still be kept.
+
+Beyond it, most of their points are deleted.
+"""
 
 
 def part_to_save(
     database: str, offered: OfferedPart, earlier: Iterable[BackupPart], unusable: Container[str], reader: SavedChecksums
 ) -> BackupPart:
-    """A part with the points of the offer, whose files have their names in the archive.
+    """Return the part to save for an offer, reusing files of the last generation where they have the same points.
+
+    Its files have the names that they get in the backup.
 
     `earlier` are the parts of the last generation. `unusable` has the `directory_path` of files that must not be kept.
     """
@@ -67,17 +72,20 @@ def part_to_save(
 
 
 def _is_comparable(part: BackupPart, offered: BackupPart) -> bool:
-    """True for the same buckets of the same database. The deletions of a part are restricted to its buckets."""
+    """Return True if two parts cover the same buckets of the same database.
+
+    The deletions of a part apply only to its buckets.
+    """
     generations = [each.generation for each in part.content.databases]
     return part.buckets == offered.buckets and generations == [each.generation for each in offered.content.databases]
 
 
 class _CandidatePeriods:
-    """The saved periods that are worth keeping in place of the offer's files, if they have the same points."""
+    """The saved time ranges whose files are worth keeping instead of the offered ones, if their points are equal."""
 
     def __init__(self, database: str, before: BackupPart, offered: BackupPart, reader: SavedChecksums) -> None:
         self.periods: dict[int, Period] = {}
-        """By their first time."""
+        """The candidate periods, by their first timestamp."""
         self._worth_reading: set[int] = set()
         self._known = before.checksums
         self._types = TypeChanges(before.widened_series(), offered.widened_series())
@@ -105,7 +113,10 @@ class _CandidatePeriods:
                     self._worth_reading.update(period.first for period in pair.own)
 
     def checksum_of(self, wanted: Period) -> Checksum | None:
-        """Implements `Holding.checksum_of`, in the types of the offer. The plan may have added deletions."""
+        """Return a saved period's checksum in the offer's types, or None if it is unknown or not worth computing.
+
+        This implements `Holding.checksum_of`. The copy plan may have added deletions to `wanted`.
+        """
         saved = self.periods.get(wanted.first)
         if saved is None:
             return None
@@ -122,7 +133,11 @@ def _expiry_ends(part: BackupPart) -> set[int]:
 
 
 def _may_have_become_tiles(pair: Pair[Period, PeriodSummary], tile_starts: Container[int]) -> bool:
-    """False if the replica has points before or after the saved ones. Reading these could only show a difference."""
+    """Return True if the replica may have rewritten the saved points as tiles (series-sorted files).
+
+    The result is False if the replica has points before or after the saved ones, because reading those could only show
+    a difference.
+    """
     is_covered = (pair.own[0].first, pair.own[-1].last) == (pair.first, pair.last)
     had_tiles = any(file.is_tile for period in pair.own for file in period.files)
     return is_covered and not had_tiles and any(each.first in tile_starts for each in pair.other)

@@ -1,4 +1,4 @@
-"""The points of a database, from its data files: each once, after overwrites and deletions."""
+"""Reads the points of a database from its data files, each once, with overwrites and deletions applied."""
 
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
@@ -27,7 +27,7 @@ PIECE_TEXT_BYTES = 4 * MIB
 
 
 def files_by_period(files: Iterable[DataFile]) -> list[list[DataFile]]:
-    """Divide files by time, so that no file overlaps one of another list."""
+    """Group files by time, so that no file overlaps a file of another group."""
     ascending = sorted(files, key=lambda file: file.min_time)
     return [members for _, _, members in overlapping_sets(ascending, lambda file: (file.min_time, file.max_time))]
 
@@ -42,9 +42,10 @@ def final_rows(
     buckets: Buckets = ALL_BUCKETS,
     only: Container[str] | None = None,
 ) -> Iterator[DeviceRows]:
-    """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value.
+    """Yield the rows of verified files, sorted by device and time, with overwrites and deletions applied.
 
-    `only` restricts them to some devices.
+    Only the rows within `span` and `buckets` count, and with `only`, only those of these devices. Each column of a
+    batch has at least one value.
     """
     opened = OpenedFiles(disk, directory, 0, FileHealth())
     sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
@@ -67,7 +68,7 @@ def final_rows(
 
 
 def _pieces(rows: DeviceRows, row_target: int) -> Iterator[DeviceRows]:
-    """Divide rows by their number, and by the size of their strings."""
+    """Divide rows into batches that are limited in their number of rows and in the size of their strings."""
     sizes = text_sizes(rows)
     ends = sizes.cumsum()
     low = 0
@@ -80,7 +81,7 @@ def _pieces(rows: DeviceRows, row_target: int) -> Iterator[DeviceRows]:
 
 
 def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:
-    """Merge the final rows of the parts of a database."""
+    """Merge several streams of rows, each sorted by device and time, into one sorted stream."""
 
     def piece(rows: DeviceRows) -> UnreadPiece:
         return UnreadPiece((rows.devices[0], int(rows.times[0])), lambda: rows)

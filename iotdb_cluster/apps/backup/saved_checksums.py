@@ -1,4 +1,4 @@
-"""Computes the checksums of a backup's periods under deletions and types that are newer than their generation."""
+"""Computes the checksums of time ranges in a backup, applying the deletions and type changes made since."""
 
 from collections.abc import Hashable
 from dataclasses import replace
@@ -20,7 +20,10 @@ from iotdb_cluster.types.periods import Checksum
 
 
 class TypeChanges:
-    """The widened series of a generation and of an offer. A series that was deleted since is no longer among them."""
+    """Compares which series are widened in a saved generation and in a node's current offer.
+
+    A series that was deleted since the backup is no longer among those of the offer.
+    """
 
     def __init__(self, saved: WidenedSeries, present: WidenedSeries) -> None:
         self.saved = saved
@@ -29,11 +32,14 @@ class TypeChanges:
         differing = _typed_series(saved) ^ _typed_series(present)
         devices = frozenset(device for device, _ in differing)
         self.selection = Selection(devices, frozenset(name for _, (name, _) in differing))
-        """It has all series that the two read in different types."""
+        """A selection that includes all series whose type differs between the backup and the offer."""
 
 
 class SavedChecksums:
-    """Reads the saved periods of one database. It remembers the results, because an offer may end meanwhile."""
+    """Computes the checksums of the saved time ranges of one database.
+
+    It caches the results, because a node's offer may end meanwhile, and the comparison then begins again.
+    """
 
     def __init__(self, archive: Archive, database: str, progress: Progress) -> None:
         self._archive = archive
@@ -44,7 +50,7 @@ class SavedChecksums:
         self._visited: set[Period] = set()
 
     def expect(self, size_bytes: int) -> None:
-        """Begin a comparison that may read so many bytes. Its progress shows only if it reads any."""
+        """Begin a comparison that may read `size_bytes`. Its progress is shown only if it reads anything."""
         self._expected_bytes = size_bytes
         self._visited = set()
 
@@ -70,7 +76,10 @@ class SavedChecksums:
         return self._results[key]
 
     def _read(self, saved: Period, known: Checksum | None, wanted: Period, types: TypeChanges) -> Checksum:
-        """Decode only the series that may have changed, if the checksum from before that is known."""
+        """Compute the checksum of `wanted`.
+
+        If the earlier checksum is `known`, only the series that may have changed are decoded.
+        """
         place = StoreDirectory(self._archive.place.disk, FILES, StoreSettings())
         before = VisibleFiles(place, saved.deletions, types.saved, lambda: None)
         after = VisibleFiles(place, wanted.deletions, types.present, lambda: None)
@@ -84,7 +93,10 @@ class SavedChecksums:
 
 
 def _newly_deleted(saved: Period, wanted: Period, files: list[Indexed]) -> Selection:
-    """Select the series that further deletions may affect. An expiry that had passed the period already adds none."""
+    """Select the series that deletions since the backup may affect.
+
+    An expiry that had already passed the period adds none.
+    """
     key = saved.key(b"")
     further = [each for each in wanted.deletions if each not in saved.deletions]
     effective = [each for each in further if replace(saved, deletions=(*saved.deletions, each)).key(b"") != key]

@@ -1,4 +1,4 @@
-"""Applies the test of usable files to those of a backup, for `backup`, `--verify`, `--keep` and `restore`.
+"""Tests whether the data files of a backup are usable, for `backup`, `--verify`, `--keep` and `restore`.
 
 A backup may come from anywhere. So the memory for the rows of a file is estimated before they are decoded.
 """
@@ -38,7 +38,7 @@ def path_of(file: DataFile) -> str:
 
 
 class SavedFiles:
-    """The data files of a place. It decodes each of them once for its test, and remembers the result."""
+    """Tests the data files of a backup. It decodes each file once, and remembers the result."""
 
     def __init__(self, place: Place, decoded_max_mb: int) -> None:
         self._place = place
@@ -47,7 +47,10 @@ class SavedFiles:
         self._decoded_bytes: dict[str, int] = {}
 
     def damage_of(self, file: DataFile) -> Corruption | None:
-        """Test a whole file, unless that was done before. None if it is usable."""
+        """Return the damage of a file, or None if it is usable.
+
+        The whole file is tested, unless that was done before.
+        """
         path = path_of(file)
         if path not in self._results:
             try:
@@ -58,7 +61,7 @@ class SavedFiles:
         return self._results[path]
 
     def known_damage(self, files: Sequence[DataFile]) -> list[Corruption]:
-        """The damage of those of the files that were tested."""
+        """Return the damage that earlier tests have found in these files."""
         return [damage for file in files if (damage := self._results.get(path_of(file))) is not None]
 
     def has_passed(self, file: DataFile) -> bool:
@@ -68,7 +71,7 @@ class SavedFiles:
         return is_usable and self._decoded_bytes[path] <= self._decoded_max_mb * MIB
 
     def check_copy(self, file: DataFile, *, tests_rows: bool = True) -> None:
-        """Test a file on the place's disk whose bytes were just compared with their checksums.
+        """Test the content of a local file whose checksums were just verified, and remember the result.
 
         Without `tests_rows`, it only measures the rows and tests the footer. The file does not count as tested then.
         """
@@ -87,9 +90,10 @@ class SavedFiles:
             self._results[path] = None
 
     def check_size(self, files: Sequence[DataFile]) -> None:
-        """Raise `CommandRefused` if tested, overlapping files need too much memory for a row group of each.
+        """Raise `CommandRefused` if reading these tested, overlapping files together would exceed the memory limit.
 
-        A merge goes by device and time. So it has left most tiles of a period before it begins the next one.
+        A merge holds one row group of each open file. It goes by device and time, so it has finished most tiles of a
+        period before it begins the next one.
         """
         large = [file for file in files if self._decoded_bytes.get(path_of(file), 0) > USUAL_BYTES]
         begun: list[tuple[Key | None, int]] = []
@@ -105,14 +109,17 @@ class SavedFiles:
                 )
 
     def _keys_of(self, file: DataFile) -> tuple[Key, Key | None]:
-        """Bounds of the rows of a file; None for no end. Its range of series counts only if the test confirmed it."""
+        """Return the lower and upper bound of a file's rows as (device, time). An upper bound of None means no limit.
+
+        The file's recorded range of series counts only if the test has confirmed it.
+        """
         if file.series is None or self.known_damage([file]):
             return ("", LEAST_TIME), None
         return (file.series.first_device, file.min_time), (file.series.last_device, file.max_time)
 
     @contextmanager
     def reading(self, files: Sequence[DataFile], *, tests_rows: bool = True) -> Iterator[None]:
-        """Have overlapping files on the place's disk while the body decodes them. Raises `Corruption`.
+        """Keep overlapping files available on the local disk while the block decodes them. Raises `Corruption`.
 
         The body may try a miswritten file, because a merge of some series or times needs only a part of it.
         `tests_rows` is as in `check_copy`.
@@ -131,7 +138,10 @@ class SavedFiles:
             self._place.release(path_of(file))
 
     def _fetch(self, file: DataFile, *, tests_rows: bool = True) -> None:
-        """Bring a file to the place's disk, and test it. Raises `Corruption` only if it differs from its checksums."""
+        """Bring a file to the local disk, and test it.
+
+        Raises `Corruption` only if its bytes differ from their checksums.
+        """
         path = path_of(file)
         self._place.fetch(path)
         try:
@@ -143,7 +153,7 @@ class SavedFiles:
 
     @contextmanager
     def _decoding(self, files: Sequence[DataFile]) -> Iterator[None]:
-        """Turn each failure over files with right checksums into `Miswritten`, with the advice for a backup."""
+        """Convert errors from decoding files with correct checksums to `Miswritten`, with the advice for a backup."""
         where = self._where(files[0]) + (" or a file that overlaps it" if len(files) > 1 else "")
         try:
             yield

@@ -23,12 +23,15 @@ SERIES_PER_CALL = 1_000
 
 
 def renamed_path(database: str, target: str, path: str) -> str:
-    """A path in `database`, moved to the database `target`."""
+    """Return `path` with its prefix `database` replaced by `target`."""
     return target + path[len(database) :]
 
 
 def runs_in(parts: Sequence[BackupPart]) -> Iterator[SeriesRun]:
-    """The series of each part in the order of their creation. A short run can stand for millions of series."""
+    """Yield the series of each part in the order of their creation, as runs.
+
+    A short run can stand for millions of series.
+    """
     for part in parts:
         runs = [run for database in part.content.databases for run in database.runs]
         yield from sorted(runs, key=lambda run: run.created)
@@ -41,7 +44,10 @@ def files_within(part: BackupPart, span: Span) -> list[DataFile]:
 def saved_rows(
     archive: Archive, parts: Sequence[BackupPart], span: Span, devices: Container[str] | None = None
 ) -> Iterator[DeviceRows]:
-    """The final rows of all or some devices within a span of time. Raises `Corruption`."""
+    """Yield the saved rows of all or some devices in a time range, with overwrites and deletions applied.
+
+    Raises `Corruption`.
+    """
     place = archive.place
     for part in parts:
         deletions = part.content.deletions
@@ -54,7 +60,7 @@ def saved_rows(
 def series_calls(
     database: str, series: Iterable[tuple[str, Measurement]], cluster_format: int
 ) -> Iterator[list[bytes]]:
-    """The plans that create the measurements of devices, a request's worth at a time."""
+    """Yield the encoded plans that create the given series, in lists that each fit into one request."""
     can_widen = supports(cluster_format, Feature.WIDENED_SERIES)
     left = ((device, as_copy(measurement, target_can_widen=can_widen)) for device, measurement in series)
     while some := list(islice(left, SERIES_PER_CALL)):
@@ -65,7 +71,7 @@ def series_calls(
 
 
 def block_calls(database: str, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
-    """Divide rows into pieces that each fit into a request. Each comes with its plan."""
+    """Divide rows into pieces that each fit into a request, and yield each piece with its encoded plan."""
     plan = encode_plan(BlockPlan(database, block_of(rows)))
     if len(plan) <= CALL_BYTES or len(rows) == 1:
         yield rows, plan

@@ -1,4 +1,8 @@
-"""Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
+"""Defines where a backup or a published copy gets its points from, and implements that for a running cluster.
+
+A replica makes an *offer*: a consistent list of its data files, which it keeps available while they are being read. A
+database consists of *parts*, one for each data group that holds some of its buckets.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -36,20 +40,20 @@ Work = Callable[[OfferedPart], None]
 
 CALL_TIMEOUT_MS = 60_000
 READ_TIMEOUT_MS = 10_000
-"""After that time without progress, another replica is asked."""
+"""The time without progress after which a read of a file is tried at another replica."""
 WITHDRAW_TIMEOUT_MS = 2_000
-"""A finished command waits only so long for a node that has made an offer."""
+"""The longest time that a finished command waits for a node when it withdraws that node's offer of files."""
 CHECKSUM_RETRIES = 10
 """How often a request for checksums is repeated while its node is still reading."""
 ATTEMPTS = 8
-"""How often a part is offered again, because a node failed or its slot moved."""
+"""The most attempts to copy a part of a database, which starts again if a node fails or the slot moves."""
 REPAIR_WAIT_S = 15
 """The pause if no replica serves a whole range. The replicas may be rebuilding its files from each other."""
 
 
 class Source(Protocol):
     state: MetaState
-    """The databases, their times to live and tag keys, and the accounts."""
+    """The cluster's metadata: the databases, their TTLs and tag keys, and the accounts."""
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         """Call `work` with each part of a database, or with another if its replica fails meanwhile.
@@ -58,20 +62,23 @@ class Source(Protocol):
         """
 
     def lost_to_drops(self) -> set[str]:
-        """The databases of `state` that were dropped, perhaps before `use` had all their parts."""
+        """Return the databases of `state` that were dropped, perhaps before `use` had all their parts."""
 
 
 class Calls(Protocol):
-    """The administrator's calls at the client ports of a cluster. All of them may be repeated."""
+    """The interface for the administrator's calls to the client ports of a cluster. All of them are safe to retry."""
 
     def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
-        """Call with the session's id before the arguments. Other nodes are tried until the time is over."""
+        """Call a method, with the session's id before the arguments. Other nodes are tried until the timeout."""
 
     def pause(self, seconds: float) -> None: ...
 
 
 class ClusterCalls:
-    """Implements `Calls`. After the first call, it also uses the nodes that were not named."""
+    """Makes the administrator's calls to a real cluster.
+
+    After the first call, it also uses the nodes that were not named.
+    """
 
     def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
         self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False, limits_only_silence=True)
@@ -99,7 +106,7 @@ def state_of(calls: Calls) -> MetaState:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Offer:
-    """The store of one replica."""
+    """A snapshot of one replica's store, whose files its node keeps available for copying."""
 
     group: int
     node: int
@@ -110,7 +117,9 @@ class _Offer:
 
 
 class RunningCluster:
-    """Implements `Source`. Each database has everything that was acknowledged before this object was made.
+    """A running cluster as the source of a backup or a published copy.
+
+    Each database has everything that was acknowledged before this object was made.
 
     `preferred` names the replica to ask first in each data group. Call `close` at the end.
     """
@@ -120,16 +129,25 @@ class RunningCluster:
         self.preferred = dict(preferred)
         self.state = state_of(calls)
         self._offers: list[_Offer] = []
-        """One offer serves all databases of its group, so that the group flushes only once."""
+        """The current offers of files.
+
+        One offer serves all databases of its data group, so that the group flushes only once.
+        """
         self._in_use: _Offer | None = None
         self._doubtful: set[str] = set()
         self._silent: set[int] = set()
-        """The helpers that have made no offer. They are asked last, because an offer may end during that wait."""
+        """The nodes that were asked to supply files in place of another replica, but made no offer.
+
+        They are asked last, because another offer may end during the wait.
+        """
         self._withdrawals: list[tuple[int, PeriodsRequest]] = []
         """The node of each offer so far, and the request that ends it."""
 
     def close(self) -> None:
-        """Withdraw all offers. While a node has one, it keeps replaced files, and orders no history."""
+        """Withdraw all offers of files.
+
+        While a node has an offer open, it keeps replaced files, and does not cluster its history.
+        """
         self._offers = []
         while self._withdrawals:
             node, request = self._withdrawals.pop()
@@ -148,7 +166,7 @@ class RunningCluster:
         return parts
 
     def use_together(self, path: str, work: Callable[[list[OfferedPart]], None]) -> None:
-        """Call `work` with all parts of a database, again if a replica fails meanwhile."""
+        """Call `work` with all parts of a database at once, and call it again if a replica fails meanwhile."""
 
         def attempt() -> None:
             parts: list[OfferedPart] = []
@@ -162,7 +180,7 @@ class RunningCluster:
         return self._doubtful & self._dropped()
 
     def _dropped(self) -> set[str]:
-        """The databases of `state` that were dropped since, even if a write has created them again."""
+        """Return the databases of `state` that have been dropped since, even if a write has created them again."""
         catalog = self._calls.call("backupCatalog")
         now = decode_state(catalog.state)
         created = old_drop.created_since(self.state, catalog.createdAt or {})
@@ -187,7 +205,7 @@ class RunningCluster:
         return action()
 
     def _part(self, path: str, left: Buckets) -> OfferedPart:
-        """A part with some of these buckets."""
+        """Return a part of the database that has some of the buckets in `left`, asking for a new offer if needed."""
         self._in_use = None
         offer = next((each for each in self._offers if self._served(each, path) & left), None)
         offer = offer or self._new_offer(path, min(left))
@@ -208,7 +226,10 @@ class RunningCluster:
         )
 
     def _served(self, offer: _Offer, path: str) -> Buckets:
-        """The offer decides, because the database may have been spread or moved since `state`."""
+        """Return the buckets of a database that an offer serves.
+
+        The offer decides, because the database may have been sharded or moved since `state` was read.
+        """
         slots = offer.slots.served(path)
         if (buckets := offer.slots.slot_map.buckets_in(path, slots)) is not None:
             return buckets
@@ -238,7 +259,10 @@ class RunningCluster:
         return history
 
     def _history_of(self, node: int, snapshot: bytes) -> RemoteHistory:
-        """Decode an offer, and note it for `close`. One before format 9 has no number, so it can only expire."""
+        """Decode an offer, and remember it for `close`.
+
+        An offer from before format 9 has no number, so it can only expire.
+        """
         history = RemoteHistory.of(snapshot, self._ask)
         if history.number and history.manifest.databases:
             # An earlier release lists the periods instead, so the request names a database that it has.
@@ -250,7 +274,10 @@ class RunningCluster:
         return history
 
     async def _ask(self, node: Node, request: bytes) -> bytes:
-        """Ask an offer for periods. Wait for the checksum of a large one, as long as its node responds."""
+        """Request the periods (time ranges with checksums) of an offer.
+
+        Wait for a slow checksum as long as the node responds.
+        """
         asked = decode_message(PeriodsRequest, request)
         call: Callable[..., bytes] = partial(self._calls.call, "backupPeriods", node.identifier)
         for _ in range(CHECKSUM_RETRIES if asked.detail is Detail.ALL_CHECKSUMS else 0):

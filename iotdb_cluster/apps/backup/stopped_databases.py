@@ -17,7 +17,10 @@ from iotdb_cluster.types.plans import DeleteStorageGroupPlan
 def with_databases_of_groups(
     state: MetaState, held: Iterable[DatabaseContent], logs: Iterable[RaftLog], say: Callable[[str], None]
 ) -> MetaState:
-    """The state with the creations and DROPs that only the data groups show. `held` is what their stores have."""
+    """Return the meta state, updated with the creations and DROPs of databases that only the data groups show.
+
+    `held` has the databases in the stores of these groups.
+    """
     found = {Dropped(each.path, each.generation) for each in held}
     purged = {dropped for log in logs for dropped in _purges_in(log)}
     # A late step of an old DROP looks like a purge, although its database may have lived on.
@@ -41,7 +44,7 @@ def with_databases_of_groups(
 
 
 def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> MetaState:
-    """For a state that has lost entries. It proves no DROP, so each database that a store has is saved."""
+    """Add every database that a store has to a meta state that has lost entries. Such a state proves no DROP."""
     for generation, path in sorted({(each.generation, each.path) for each in held}):
         if path not in state.databases or generation > (state.generation_of(path) or OLD_GENERATION):
             state = _with_newer(state, Dropped(path, generation))
@@ -49,7 +52,10 @@ def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> Met
 
 
 def _purges_in(log: RaftLog) -> Iterator[Dropped]:
-    """A leader enters a purge only after the DROP is committed. So even an entry that was never applied proves it."""
+    """Yield the dropped databases whose purge is in a data group's log.
+
+    A leader appends a purge only after the DROP is committed, so even an entry that was never applied proves the DROP.
+    """
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
         names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
         change = decode_entry(entry) if names_generations else None
@@ -59,12 +65,15 @@ def _purges_in(log: RaftLog) -> Iterator[Dropped]:
 
 
 def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
-    """True if the state is from after the creation of a generation. If it lacks that one, it has seen the DROP."""
+    """Return True if the meta state is from after the creation of this database.
+
+    If it lacks the database, it has seen its DROP.
+    """
     return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
 
 
 def _with_newer(state: MetaState, database: Dropped) -> MetaState:
-    """Add a database that was created after the state. All that was in its way had been dropped before."""
+    """Add a database that is newer than the meta state, and remove the conflicting ones, which were dropped."""
     path, generation = database
     for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
         state = state.without_database(older)

@@ -1,4 +1,4 @@
-"""The directories of stopped nodes as the source of a backup. Nothing in them is changed.
+"""Reads the directories of stopped nodes as the source of a backup, without changing anything in them.
 
 Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the newest
 one that a node could open is taken, and the others serve its damaged time ranges. If none can be opened, what is left
@@ -37,11 +37,14 @@ from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, NodeId
 
 _UNCERTAIN = -2
-"""The rank of a replica with uncertain slots begins with this number. So any other holder of a bucket comes first."""
+"""The first element of the rank of a replica whose slots are uncertain. Any other holder of a bucket ranks higher."""
 
 
 class StoppedNodes:
-    """Implements `Source`. It writes to `scratch` only, and tells `findings` of damage. Raises `CommandRefused`."""
+    """The directories of stopped nodes as the `Source` of a backup.
+
+    It writes only to `scratch`, and reports damage to `findings`. Raises `CommandRefused`.
+    """
 
     def __init__(self, directories: Sequence[Path], scratch: RealDisk, say: Callable[[str], None]) -> None:
         self._scratch = scratch
@@ -72,7 +75,10 @@ class StoppedNodes:
         return rescue_meta(directory, self.findings)
 
     def _best_of(self, group: GroupId) -> ReplayedGroup | None:
-        """None if all replicas of a group are new and empty."""
+        """Return the newest undamaged replica of a group, or else a rescued one.
+
+        Return None if all replicas are new and empty.
+        """
         if undamaged := next(self._readable(group), None):
             self._note_newer_damaged(group, undamaged)
             return undamaged
@@ -81,7 +87,10 @@ class StoppedNodes:
         return None if is_empty else self._rescue(group)
 
     def _note_newer_damaged(self, group: GroupId, taken: ReplayedGroup) -> None:
-        """A damaged replica may have the only copy of the last writes."""
+        """Warn if a damaged replica has later entries than the one that is saved.
+
+        It may have the only copy of the last writes.
+        """
         directory, last = furthest_log(self._directories, group)
         if last > max(taken.manifest.covered, BOOTSTRAP_ID) and self.findings.has_damage_in(directory.disk.root):
             self.findings.note_uncertain(
@@ -90,7 +99,10 @@ class StoppedNodes:
             )
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
-        """During a move, two groups hold a bucket. The one that has come further has its newest points."""
+        """Call `work` with each part of a database that the directories have, and return these parts.
+
+        During a move, two groups hold a bucket. The one in which the move has come further has the newest points.
+        """
         holders = self._holders(path, self._newest.items())
         if len(holders) < BUCKETS:
             # The directories may be copies from different moments: one after a release, and one before its install.
@@ -113,7 +125,10 @@ class StoppedNodes:
         return parts
 
     def _note_disputes(self, path: str, group: GroupId) -> None:
-        """Only a person may choose a side, but a backup can hold only one."""
+        """Warn if the replicas of a database had unresolved differences.
+
+        Only a person may choose a side, but a backup holds only one.
+        """
         replicas = [self._newest[group], *self._readable(group)]
         spans = [span for each in replicas for span in each.history.disputes.by_database().get(path, ())]
         if not spans:
@@ -126,7 +141,7 @@ class StoppedNodes:
         )
 
     def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
-        """Take the buckets from the newest replica that has all their points, by itself or with the others."""
+        """Save the buckets in `region` from the newest replica that has their points, helped by the others."""
         newest = self._newest[group]
         if len(self._replicas.get(group, ())) > 1 and newest is not self._rescued.get(group):
             holders = [each for each in self._readable(group) if self._holds_all(group, each, path, region)]
@@ -140,7 +155,10 @@ class StoppedNodes:
     def _use_ranges(
         self, path: str, group: GroupId, region: frozenset[int], replicas: Sequence[ReplayedGroup], work: Work
     ) -> OfferedPart:
-        """If each combination lacks rows, that of the newest replica is saved."""
+        """Save a database from the undamaged time ranges of several replicas, and return its part.
+
+        Each replica is tried as the basis. If every combination lacks rows, that of the newest replica is saved.
+        """
         rescue = RangeRescue(path, NodeId(group), replicas, self._scratch, self.findings)
         taken = next((each for each in replicas if not rescue.combined(each).lost), replicas[0])
         combined = rescue.combined(taken)
@@ -155,7 +173,7 @@ class StoppedNodes:
         return part
 
     def _use_replicas(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
-        """For buckets without a second holder. Each comes from the newest replica whose files are undamaged."""
+        """Save each bucket from the newest single replica with undamaged files, without combining replicas."""
         parts: list[OfferedPart] = []
         has_met_damage = group in self._rescued
 
@@ -185,7 +203,10 @@ class StoppedNodes:
         return parts
 
     def _manifest_of(self, replica: ReplayedGroup) -> Manifest:
-        """Damage may have hidden the generations of a replica's databases. Then they count as the present ones."""
+        """Return the manifest of a replica.
+
+        If damage has hidden the generations of its databases, they count as the current ones.
+        """
         if replica.slots is not None:
             return replica.manifest
         databases = [
@@ -202,7 +223,7 @@ class StoppedNodes:
         return {bucket: group for _, group, bucket in sorted(held)}
 
     def _ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
-        """The buckets of a database that a replica holds, and how far their moves have come there."""
+        """Return the buckets of a database that a replica holds, each ranked by how far its moves have come."""
         slots = replica.slots
         if slots is None:
             return self._uncertain_ranks(group, replica, path)
@@ -216,7 +237,7 @@ class StoppedNodes:
         return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
 
     def _uncertain_ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
-        """Without its slots, a replica holds the buckets in which it has series, and those that its group owns."""
+        """Rank the buckets of a replica with unknown slots: those with its series, and those that its group owns."""
         runs = [run for each in replica.manifest.databases if each.path == path for run in each.runs]
         filled = {bucket_of(device) for run in runs for device in run.devices}
         owned = {bucket for bucket in range(BUCKETS) if self.state.group_of_bucket(path, bucket) == group}
@@ -229,7 +250,10 @@ class StoppedNodes:
         return read_stored(self._scratch, f"{group.directory}/{file.directory_path}", offset, PULL_BYTES)
 
     def _readable(self, group: GroupId) -> Iterator[ReplayedGroup]:
-        """The replicas of a group that a node could open, newest first. Each log is applied when it is first needed."""
+        """Yield the replicas of a group that a node could open, newest first.
+
+        Each log is applied when it is first needed.
+        """
         for place, replica in enumerate(self._replicas.get(group, ())):
             if replica not in self._replayed:
                 self._replayed[replica] = self._replay(NodeId(group), replica, str(place))
@@ -237,7 +261,10 @@ class StoppedNodes:
                 yield found
 
     def _replay(self, header: NodeId, replica: StoppedReplica, place: str) -> ReplayedGroup | None:
-        """None if the replica is damaged, or if nothing says which slots it had."""
+        """Apply a replica's log to a copy of its store.
+
+        Return None if the replica is damaged, or its slots are unknown.
+        """
         if replica.covered == BEFORE_FIRST and not self._meta.has_first_table:
             return None
         entries = replica.unapplied_beside(self._replicas[GroupId(header)][0])

@@ -27,10 +27,13 @@ PROTOCOLS = {"5": MQTTProtocolVersion.MQTTv5, "3.1.1": MQTTProtocolVersion.MQTTv
 
 HELD_MAX_COUNT = 5_000
 HELD_MAX_BYTES = 4 * 1024 * 1024
-"""Nothing more is read while so much is unacknowledged. The broker keeps the rest."""
+"""The limits on the number and the size of unacknowledged messages.
+
+At either limit, reading pauses, and the broker keeps the rest.
+"""
 
 KEEPALIVE_S = 60
-"""Longer than a write can block this thread."""
+"""The MQTT keep-alive interval in seconds. It is longer than a write to the cluster can block this thread."""
 RECONNECT_S = 1.0
 _NEVER_EXPIRES = 0xFFFFFFFF
 
@@ -40,7 +43,7 @@ _ADVICE = {
     "Not authorized": "set IOTDB_BROKER_USER and IOTDB_BROKER_PASSWORD",
     "Client identifier not valid": "pass another --client-id",
 }
-"""The refusals that waiting does not help against."""
+"""The remedy for each refusal of the broker that waiting does not fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +52,7 @@ class BrokerSettings:
     port: int
     topics: Sequence[str]
     client_id: str
-    """Empty for a session that ends with its connection."""
+    """The MQTT client id. If it is empty, the session ends with its connection."""
     protocol: str = "5"
     user: str | None = None
     password: str | None = field(default=None, repr=False)
@@ -65,22 +68,28 @@ class _Receipt(NamedTuple):
 
 
 class Loss(NamedTuple):
-    """Messages that the broker has not kept for the subscriber."""
+    """A report that the broker has not kept some messages for the subscriber."""
 
     text: str
     needs_earlier_run: bool = False
-    """The first connection has found no session. That is a loss only if an earlier process has had one."""
+    """True if this is a loss only if the subscriber has run before.
+
+    That applies when the first connection finds no session.
+    """
 
 
 class Broker:
-    """For one thread, which must call `receive` regularly."""
+    """A connection to an MQTT broker, which holds the received messages until they are acknowledged.
+
+    It is for one thread, which must call `receive` regularly.
+    """
 
     def __init__(self, settings: BrokerSettings) -> None:
-        """Raises `CommandRefused` if a certificate cannot be loaded."""
+        """Prepare the client without connecting yet. Raises `CommandRefused` if a certificate cannot be loaded."""
         self.held: list[Message] = []
         """The messages that have arrived and are not acknowledged, oldest first."""
         self._receipts: list[_Receipt | None] = []
-        """For each held message. One with QoS 0 has none."""
+        """What is needed to acknowledge each held message, or None for a message with QoS 0."""
         self._held_bytes = 0
         self._settings = settings
         self._name = f"{settings.host}:{settings.port}"
@@ -125,7 +134,7 @@ class Broker:
 
     @property
     def failure(self) -> str:
-        """Why no messages can arrive. Empty if they can."""
+        """The reason why no messages can arrive, or an empty string if they can."""
         return self._last_failure and f"the broker {self._name} is not reached: {self._last_failure}"
 
     def receive(self, wait_s: float) -> None:
@@ -149,7 +158,7 @@ class Broker:
             raise CommandRefused(self._refusal)
 
     def acknowledge(self, count: int) -> None:
-        """Let the broker forget the oldest `count` messages of `held`."""
+        """Acknowledge the oldest `count` messages of `held`, so that the broker can forget them."""
         for receipt in self._receipts[:count]:
             # A broker that has lost the session gives the packet ids of an earlier connection to other messages.
             # One that has kept it sends those messages again.
@@ -159,7 +168,7 @@ class Broker:
         self._held_bytes = sum([len(each.payload) + len(each.topic) for each in self.held])
 
     def take_losses(self) -> list[Loss]:
-        """The losses since the last call."""
+        """Return the losses of messages that were noticed since the last call."""
         losses = self._losses
         self._losses = []
         return losses
@@ -230,7 +239,7 @@ class Broker:
             self._losses.append(Loss(text))
 
     def _subscribe(self, topic: str, *, has_identifiers: bool) -> int | None:
-        """Return the packet id of the request."""
+        """Subscribe to a topic filter with QoS 1, and return the packet id of the request."""
         if self._settings.protocol != "5":
             return self._client.subscribe(topic, qos=1)[1]
         # A session that goes on has had the retained messages. They would undo what was corrected since.

@@ -9,20 +9,26 @@ import zlib
 _TOPICS_MAX_COUNT = 20_000
 _IDENTIFIER_MAX = 2**28 - 1
 _WITHOUT_IDENTIFIER = frozenset({0})
-"""Stands for the subscriptions of releases before 0.5.0."""
+"""The identifier that stands for subscriptions without one, such as those of releases before 0.5.0."""
 
 
 def identifier_of(topic_filter: str) -> int:
-    """The same in each run, so that it differs from those of the earlier filters in the session."""
+    """Return the MQTT subscription identifier for a topic filter.
+
+    It is a hash of the filter, so it is the same in each run, and differs from those of earlier filters in the session.
+    """
     return zlib.crc32(topic_filter.encode()) % _IDENTIFIER_MAX + 1
 
 
 class CopyDetector:
-    """For one connection."""
+    """Detects the duplicates of a message that a broker sends for overlapping subscriptions.
+
+    Use one for each connection.
+    """
 
     def __init__(self) -> None:
         self._last: dict[int, tuple[int, frozenset[int]]] = {}
-        """By the hash of a topic: the hash of its last payload, and the subscriptions that have delivered it."""
+        """For each topic's hash, the hash of its last payload and the subscriptions that delivered it."""
 
     def is_copy(self, topic: str, payload: bytes, subscriptions: frozenset[int]) -> bool:
         key, content, subscriptions = hash(topic), hash(payload), subscriptions or _WITHOUT_IDENTIFIER

@@ -20,19 +20,22 @@ from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
 
 _NO_TIME_NS = -(2**62)
-"""The parser of line protocol gives this time to the lines that have none."""
+"""The placeholder timestamp that the parser of line protocol gives to lines without one."""
 
 
 @dataclass(slots=True)
 class Decoded:
-    """In each `Batch`, the line number of a row is the position of its message."""
+    """The rows and remarks that a batch of messages was converted to.
+
+    In each `Batch`, the line number of a row is the position of its message in the list of messages.
+    """
 
     records: list[Batch] = field(default_factory=list)
-    """Rows with the paths of their devices."""
+    """The rows from JSON and plain payloads, with the paths of their devices."""
     lines: list[Batch] = field(default_factory=list)
-    """Rows with the heads of their lines. The cluster chooses their devices."""
+    """The rows from line protocol, each with its measurement and tags. The cluster chooses their devices."""
     marks: list[Point] = field(default_factory=list)
-    """Strings such as `n/a`, which are gaps unless their series is TEXT."""
+    """Strings such as `n/a`, which stand for a missing value unless their series is TEXT."""
     spellings: Spellings = field(default_factory=dict)
     remarks: Remarks = field(default_factory=Remarks)
 
@@ -41,7 +44,10 @@ class Decoded:
 
 
 class Decoder:
-    """Keep one for all batches, because it remembers paths and the last times."""
+    """Converts batches of MQTT messages to rows.
+
+    Use one for all batches, because it remembers paths and the last timestamps.
+    """
 
     def __init__(self, mapping: Mapping, precision: Precision) -> None:
         self._mapping = mapping
@@ -141,7 +147,7 @@ class Decoder:
         is_stated: Mask,
         remarks: Remarks,
     ) -> Mask:
-        """The rows that keep their stated time."""
+        """Return a mask of the rows that keep their message's timestamp, and note the doubtful timestamps."""
         is_kept = is_stated.copy()
         for row, about, text in self._time_check.doubts(times, arrivals, is_stated):
             remarks.note(positions[row], about, messages[positions[row]].topic, text)
@@ -150,7 +156,10 @@ class Decoder:
 
 
 def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:
-    """Runs of messages that one call can parse. A string that is not closed would swallow the next message."""
+    """Group line protocol messages into runs that one call can parse.
+
+    A message with a quote ends its run, because an unclosed string would swallow the next message.
+    """
     groups: list[list[tuple[int, bytes]]] = [[]]
     for position, data in lines:
         groups[-1].append((position, data))

@@ -36,7 +36,7 @@ LOGIN_TIMEOUT_MS = 2_000
 
 
 def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Callable[[str], None]) -> "PrintingSink":
-    """A sink that knows the series of the cluster, if that can be reached."""
+    """Create the sink for a dry run, with the existing series of the cluster if the cluster can be reached."""
     try:
         with closing(new_session()) as session:
             session.open(within_ms=LOGIN_TIMEOUT_MS)
@@ -48,7 +48,10 @@ def printing_sink(new_session: Callable[[], Session], mapping: Mapping, say: Cal
 
 
 def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
-    """The types of the series that the user may see. The session has the 2020 dialect. Raises `RequestError`."""
+    """Return the types of the series below `prefix` that the user may see.
+
+    The session must use the 2020 dialect. Raises `RequestError`.
+    """
     try:
         with session.query(f"SHOW TIMESERIES {path_text(prefix)} LIMIT {SERIES_MAX_COUNT}") as result:
             path, name = result.columns.index("timeseries"), result.columns.index("dataType")
@@ -60,7 +63,10 @@ def _existing_series(session: Session, prefix: str) -> dict[str, DataType]:
 
 
 class PrintingSink:
-    """It knows the `existing` series, and those that earlier messages would have created."""
+    """The sink of a dry run, which prints what each message would become instead of writing it.
+
+    It models the schema: the `existing` series, and those that earlier messages would have created.
+    """
 
     def __init__(
         self,
@@ -127,7 +133,7 @@ class PrintingSink:
         return [(each.device, each.name) for each in points if self._type_of(each) is DataType.TEXT]
 
     def _clash_of(self, point: Point) -> RequestError | None:
-        """Why the series of a point cannot be created."""
+        """Return the error that prevents creating the series of a point, or None if there is none."""
         path = series_path(point.device, point.name)
         for above in _paths_above(path):
             if above in self._types:
@@ -137,7 +143,7 @@ class PrintingSink:
         return None
 
     def _write_one(self, point: Point, given: DataType) -> RequestError | None:
-        """Refuse a value as a cluster would."""
+        """Simulate writing a point, creating its series if needed. Return the error that a cluster would give."""
         if (there := self._type_of(point)) is None:
             if (clash := self._clash_of(point)) is None:
                 self._create(series_path(point.device, point.name), given)

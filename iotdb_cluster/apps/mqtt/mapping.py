@@ -10,33 +10,42 @@ from iotdb_cluster.errors import CommandRefused
 
 TIME_KEYS = ("timestamp", "Timestamp", "time", "Time", "ts")
 VALUE_KEYS = ("value", "Value", "v")
-"""The first of these keys has the value of a measurement that is named by another key."""
+"""The JSON keys that may hold the value when `--measurement-key` names the measurement.
+
+The first one present is used.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """An inner key is written as `outer.inner`, or as the name of its measurement: `outer_inner`."""
+    """The options that say how MQTT topics and payloads become devices, measurements and timestamps.
+
+    A nested JSON key is written as `outer.inner`, or as the name of its measurement: `outer_inner`.
+    """
 
     prefix: str
-    """A path in stored form. Nothing is written outside of it."""
+    """The path below which all series are written, in stored form."""
     template: Template = field(default_factory=Template)
     time_keys: Sequence[str] | None = None
-    """The first of these keys that an object has is its time. None stands for `TIME_KEYS`, which may be missing."""
+    """The JSON keys that may hold the timestamp.
+
+    The first one that an object has is used. None stands for `TIME_KEYS`, which may be missing.
+    """
     time_format: str = ""
     zone: tzinfo = UTC
     takes_any_time: bool = False
     device_keys: Sequence[str] = ()
-    """Their values are further levels of the device."""
+    """The JSON keys whose values become additional levels of the device's path."""
     measurement_key: str = ""
     row_keys: Sequence[str] = ()
-    """Each object in the list of such a key is a row."""
+    """The JSON keys that hold lists of objects, each of which becomes a row."""
     numeric_names: Sequence[str] = ()
     """Patterns of the measurements whose strings are read as numbers."""
     splits_lists: bool = False
     splits_strings: bool = False
     reads_line_protocol: bool = True
     skipped_topics: Sequence[str] = ()
-    """Filters. Their messages are only acknowledged."""
+    """The filters of the topics whose messages are acknowledged, but not stored."""
 
     def __post_init__(self) -> None:
         if "%" in self.time_format and not has_year(self.time_format):

@@ -3,18 +3,21 @@
 from typing import NamedTuple
 
 PAYLOAD_MAX_BYTES = 1024 * 1024
-"""Decoding takes many times the memory of a payload, so a larger one is a bad message."""
+"""The size limit of a payload.
+
+A larger one is a bad message, because decoding takes many times the payload's size in memory.
+"""
 
 
 class Message(NamedTuple):
     topic: str
     payload: bytes
     arrived_ns: int
-    """Since 1970 UTC."""
+    """The time of arrival, in nanoseconds since 1970 UTC."""
     is_retained: bool = False
-    """The broker has stored it for new subscribers, so it may be of any age."""
+    """True if the broker had stored the message for new subscribers, so that it may be of any age."""
     is_repeat: bool = False
-    """The subscriber has had this message before, so it only acknowledges it."""
+    """True if the subscriber has received this message before, and so only acknowledges it."""
 
 
 class BadMessage(Exception):

@@ -14,12 +14,15 @@ from iotdb_cluster.apps.mqtt.values import NUMBER_TYPES
 from iotdb_cluster.types.paths import MAX_PATH_CHARACTERS
 
 LIST_MAX_ITEMS = 32
-"""A longer list is rather a waveform or a log. It would create a series for each item."""
+"""The longest list that `--split-lists` splits.
+
+A longer one is probably a waveform or a log, and would create a series for each item.
+"""
 
 _SINGLE_TYPES = frozenset({bool, int, float, str})
 
 _NAME_OF_TIME = re.compile(r"(?i:timestamp|epoch|(?:^|_)(?:ts|date|(?:date|unix)?time)(?:$|_)|_at$)|Time|[a-z]At$")
-"""Such as `timestamp_ms`, `received_at` and `eventTime`, but not `uptime`."""
+"""Matches keys that probably hold a timestamp, such as `timestamp_ms`, `received_at` or `eventTime` (not `uptime`)."""
 
 _Objects = list[dict[str, Any]]
 
@@ -28,13 +31,13 @@ class Row(NamedTuple):
     levels: tuple[str | None, ...]
     """The value of each device key. None if the key is missing."""
     time: object
-    """As the message states it. None if it states none."""
+    """The timestamp as the message states it, or None if it states none."""
     values: dict[str, Any]
-    """By measurement. None of them is null or an object."""
+    """The values of the row by measurement name. No value is null or an object."""
 
 
 class ObjectReader:
-    """Reads the objects of one batch, and adds to its remarks."""
+    """Converts the JSON objects of one batch of messages to rows, and adds errors and hints to `remarks`."""
 
     def __init__(self, mapping: Mapping, remarks: Remarks) -> None:
         self._mapping = mapping
@@ -47,7 +50,7 @@ class ObjectReader:
         self._examined_names: set[str] = set()
 
     def rows(self, position: int, topic: str, record: dict[str, Any], outer: Row | None = None) -> Iterator[Row]:
-        """The object itself, and then the rows in its lists. These inherit its time and its device."""
+        """Yield the object's own row, and then the rows in its lists, which inherit its timestamp and device."""
         outer = outer or self._no_outer_row
         inner: _Objects = []
         values = self.flattened(position, record, inner)
@@ -68,9 +71,10 @@ class ObjectReader:
             yield from self.rows(position, topic, each, row)
 
     def flattened(self, position: int, record: dict[str, Any], inner: _Objects | None = None) -> dict[str, Any]:
-        """The values that are not null. The keys of inner objects are joined with `_`.
+        """Flatten a JSON object into its non-null values, joining nested keys with `_`.
 
-        Rows are added to `inner`. Without it, their lists are values like other lists.
+        The objects under the keys of `--rows` are appended to `inner`. If `inner` is None, their lists are treated like
+        any other list.
         """
         kinds = set(map(type, record.values()))
         if kinds <= _SINGLE_TYPES and not (str in kinds and any(map(_may_be_json, record.values()))):
@@ -80,7 +84,7 @@ class ObjectReader:
         return values
 
     def split(self, position: int, subject: str, text: str) -> Objects | None:
-        """The objects in a string, if it has some and the user has asked for them."""
+        """Return the objects encoded in a string if `--split-strings` is set and it has any, and otherwise None."""
         found = objects_in(text, (*self._time_names, "time")[0])
         if found is None or self._mapping.splits_strings:
             return found
@@ -106,7 +110,10 @@ class ObjectReader:
                 self._remarks.refuse(position, f"two values would become the measurement '{shown(name)}'")
 
     def _open(self, position: int, name: str, value: Any, values: dict[str, Any], inner: _Objects | None) -> object:
-        """Add the parts of an object or a list to `values` or `inner`. Returns a value that stays whole."""
+        """Add the parts of an object or a list to `values` or `inner`.
+
+        Return the value if it is not split, and otherwise None.
+        """
         if _may_be_json(value):
             value = self._unwrapped(position, name, value)
         if type(value) is not dict and type(value) is not list:
@@ -186,6 +193,9 @@ def _named_after(measurement: str, values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _objects_in(value: dict[str, Any] | list[Any]) -> _Objects | None:
-    """None if the list has other things, too. Some senders leave the list out if they have only one row."""
+    """Return the objects of a list, or None if the list also has other items than objects and nulls.
+
+    A single object counts as a list, because some senders omit the list if they have only one row.
+    """
     items = [value] if isinstance(value, dict) else [each for each in value if each is not None]
     return items if all(type(each) is dict for each in items) else None

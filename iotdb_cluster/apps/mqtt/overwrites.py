@@ -17,7 +17,7 @@ _Key = tuple[str, int]
 
 
 class OverwriteCheck:
-    """Compares the rows of a batch with each other, and with those of the batch before it."""
+    """Reports values that overwrite each other, within a batch of messages or between a batch and the one before it."""
 
     def __init__(self) -> None:
         self._earlier: list[tuple[Batch, list[_Key]]] = []

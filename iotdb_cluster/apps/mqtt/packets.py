@@ -12,14 +12,17 @@ from paho.mqtt.enums import MQTTErrorCode, MQTTProtocolVersion
 
 _SUBSCRIPTION_IDENTIFIER, _USER_PROPERTY = 0x0B, 0x26
 _BYTES_OF_PROPERTY = {0x01: 1, 0x02: 4, 0x23: 2}
-"""The other properties of this packet begin with their length."""
+"""The sizes of the fixed-size properties of a PUBLISH packet, by property id.
+
+Strings and binary data begin with their length.
+"""
 
 
 class Publish(NamedTuple):
     topic: bytes
     payload: bytes | bytearray
     packet_id: int | None
-    """None for QoS 0."""
+    """The id with which the message is acknowledged, or None for QoS 0."""
     is_retained: bool
     is_sent_again: bool
     subscriptions: frozenset[int]
@@ -27,7 +30,10 @@ class Publish(NamedTuple):
 
 
 class SubscribingClient(Client):
-    """Passes messages to `on_packet` instead of `on_message`. It is for subscriptions with at most QoS 1."""
+    """A paho client that passes messages to `on_packet` instead of `on_message`.
+
+    It supports subscriptions up to QoS 1.
+    """
 
     on_packet: Callable[[Publish], None]
 
@@ -42,7 +48,10 @@ class SubscribingClient(Client):
 
 
 def parse_publish(flags: int, data: bytes | bytearray, *, has_properties: bool) -> Publish:
-    """`data` follows the fixed header. Raises `IndexError` if it ends too early."""
+    """Parse a PUBLISH packet, of which `data` is the part after the fixed header.
+
+    Raises `IndexError` if it is truncated.
+    """
     at = _after_string(data, 0)
     topic, packet_id, subscriptions = bytes(data[2:at]), None, frozenset[int]()
     if flags & 0x06:
@@ -76,7 +85,7 @@ def _after_string(data: bytes | bytearray, at: int) -> int:
 
 
 def _variable_integer(data: bytes | bytearray, at: int) -> tuple[int, int]:
-    """The number, and the position after it. It has at most four bytes."""
+    """Read an MQTT variable-length integer of at most four bytes, and return its value and the position after it."""
     number = 0
     for count in range(4):
         number |= (data[at + count] & 0x7F) << 7 * count

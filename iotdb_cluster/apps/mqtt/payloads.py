@@ -15,34 +15,37 @@ _PLAIN_VALUE = r"(?:[-+]?[.\d][-+.\deE]*+[iutn]?|(?i:true|false|t|f)|NaN|-?Infin
 _LINE_WITH_TAGS = rf"{_NAME},{_NAME}=(?:[^ \n\\]|\\.)++ ++{_NAME}=[-+.\d\"tTfFnN]"
 _LINE_WITHOUT_TAGS = rf"{_NAME} ++{_NAME}=(?:\"|{_PLAIN_VALUE}(?:,{_NAME}=|(?: ++-?\d++)? *+(?:\r?\n|$)))"
 _LINE = re.compile(f"{_COMMENTS}(?:{_LINE_WITH_TAGS}|{_LINE_WITHOUT_TAGS})")
-"""The beginning of line protocol. A line without tags looks like a sentence, so more of it must fit."""
+"""Matches the beginning of line protocol. A line without tags looks like a sentence, so more of it must match."""
 
 _PAIR = re.compile(r'([^\W\d][\w.-]*+)=("[^"]*+"|(?:[^\s,;&="]|(?<=\d),(?=\d))+)(?:[\s,;&]++|$)')
 _TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-?nan|U))+")
-"""The payload of collectd."""
+"""Matches a payload of collectd, which has the form `TIME:VALUE:VALUE`."""
 
 _STRING_OR_SLIP = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?<![\w.])(?:-?nan\b|inf\b|[0-9]++\.(?![0-9]))', re.DOTALL)
 _MENDED = {"nan": "NaN", "-nan": "NaN", "inf": "Infinity"}
 
 
 class Objects(NamedTuple):
-    """JSON objects for the device of the topic."""
+    """A payload of JSON objects, whose values belong to the device that the topic names."""
 
     records: list[dict[str, Any]]
     fault: str = ""
-    """Why a part of the payload is not among them."""
+    """The reason why a part of the payload is missing from `records`, or an empty string."""
 
 
 class Bare(NamedTuple):
-    """One value, whose measurement is the last level of the topic. None is no value."""
+    """A payload with a single value, whose measurement is the last level of the topic.
+
+    A `value` of None means no value.
+    """
 
     value: object
     spelling: str = ""
-    """The payload, if it is a number."""
+    """The original text of the payload if it is a number, and otherwise an empty string."""
 
 
 class Lines(NamedTuple):
-    """InfluxDB's line protocol."""
+    """A payload in InfluxDB's line protocol."""
 
     data: bytes
 
@@ -77,7 +80,7 @@ _JSON_WITH_UNIQUE_KEYS = json.JSONDecoder(parse_constant=_constant_of, strict=Fa
 
 
 def parse_payload(payload: bytes, *, reads_line_protocol: bool = True) -> Objects | Bare | Lines:
-    """Raises `BadMessage`."""
+    """Parse a payload as JSON objects, a single value or line protocol. Raises `BadMessage` if it cannot be read."""
     if len(payload) > PAYLOAD_MAX_BYTES:
         raise BadMessage(f"the payload has more than {PAYLOAD_MAX_BYTES:,} bytes")
     # Programs in C often send the zero byte that ends their string.
@@ -113,7 +116,10 @@ def _text_of(payload: bytes) -> str:
 
 
 def _json_in(text: str) -> tuple[Any, str]:
-    """The value, and why a part of it is lost. Raises `ValueError` or `RecursionError`."""
+    """Parse JSON leniently. Return the value, and the reason why a part of it is lost, or an empty string.
+
+    Raises `ValueError` or `RecursionError`.
+    """
     try:
         return _decoded(text)
     except ValueError:
@@ -123,7 +129,11 @@ def _json_in(text: str) -> tuple[Any, str]:
 
 
 def _mended(found: re.Match[str]) -> str:
-    """Small devices write `nan`, `inf` and `5.`, which JSON lacks. That must not cost the other values."""
+    """Return the readable form of a matched `nan`, `inf` or `5.`, and leave a matched string as it is.
+
+    Small devices write such numbers, although JSON lacks them. The other values of the message must not be lost for
+    that.
+    """
     text = found[0]
     return text if text.startswith('"') else _MENDED.get(text, f"{text}0")
 
@@ -136,7 +146,10 @@ def _decoded(text: str) -> tuple[Any, str]:
 
 
 def objects_in(text: str, time_key: str) -> Objects | None:
-    """The values in a string: JSON, pairs such as `temp=21.5 hum=40`, or collectd's `TIME:VALUE:VALUE`."""
+    """Parse a string of JSON, of pairs such as `temp=21.5 hum=40`, or of collectd's `TIME:VALUE:VALUE`.
+
+    Returns None if the string has none of these forms.
+    """
     if text.startswith(("{", "[")):
         try:
             found = parse_payload(text.encode())
@@ -164,7 +177,10 @@ def is_of_iotdb(record: dict[str, Any]) -> bool:
 
 
 def iotdb_records(record: dict[str, Any]) -> list[IotdbRecord]:
-    """The rows of an object with `timestamp` and a list of values, or with `timestamps` and a list of such lists."""
+    """Return the rows of a message in Apache IoTDB's JSON format.
+
+    It has `timestamp` and a list of values, or `timestamps` and a list of such lists.
+    """
     device, names = record["device"], record["measurements"]
     if "timestamps" in record:
         times, rows = record["timestamps"], record["values"]
@@ -189,5 +205,8 @@ def _name_of(measurement: str) -> str:
 
 
 def _iotdb_value(value: object) -> object:
-    """IoTDB reads every value as a string without a type, so its publishers often send numbers in quotes."""
+    """Mark a string as `Untyped`, so that it may be read as a number.
+
+    IoTDB reads every value as a string without a type, so its publishers often send numbers in quotes.
+    """
     return Untyped(value) if type(value) is str else value

@@ -1,7 +1,13 @@
-"""Finds a series for each value that its own series or path refuses (docs/mqtt.md, "Second series").
+"""Finds another series for each value that the cluster refuses to store in its own (docs/mqtt.md, "Second series").
 
-A collector may not read the schema, so the refusals of the cluster decide. Nothing is remembered between batches. So
-several subscribers choose the same series, also after a restart, and a repair by the user takes effect at once.
+A series has one type, and a path cannot be both a series and a device, but publishers follow neither rule. If a numeric
+series receives the string "error", for example, the string goes to a *second series*: one with the same name and a
+suffix for the value's type. If a device would lie below a series, that level of its path gets the suffix `_`. A *mark*
+is a string such as `n/a`. It stands for a missing value, unless its series is TEXT.
+
+The subscriber's account may lack the right to read the schema, so the refusals of the cluster decide. Nothing is
+remembered between batches. So several subscribers choose the same series, also after a restart, and a repair by the
+user takes effect at once.
 """
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
@@ -17,10 +23,16 @@ from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_o
 from iotdb_cluster.types.schema import DataType
 
 Write = Callable[[Sequence[Point]], Mapping[int, RequestError]]
-"""Writes points, and returns the errors of the refused ones by position. It raises the errors that may pass."""
+"""A function that writes points, and returns the errors of the refused ones by position.
+
+It raises errors that may be temporary.
+"""
 
 _Attempts = Generator[Point, RequestError | None, RequestError | None]
-"""Yields points to write, and gets the outcome of each. Returns an error if the value is stored nowhere."""
+"""A generator that yields points to write, and receives the outcome of each.
+
+It returns an error if the value is stored nowhere.
+"""
 
 _SUFFIXES = {
     DataType.DOUBLE: second_series.NUMBER,
@@ -30,16 +42,25 @@ _SUFFIXES = {
 }
 _LEAST_LEVELS_OF_SERIES = 3
 _GUESSES_MAX_COUNT = 50_000
-"""Bounds the work for a batch that is full of marks. Further marks without a series of their own are gaps."""
+"""The most alternative series that are probed for the missing-value marks (such as `n/a`) of one batch.
+
+This bounds the work. Additional marks without a series of their own are treated as missing values.
+"""
 
 
 class FindTexts(Protocol):
     def __call__(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
-        """The device and the name of the points whose series exists and is TEXT. A guess needs no privilege."""
+        """Return the device and name of each point whose series exists and is TEXT.
+
+        With `is_guess`, a missing privilege is no error.
+        """
 
 
 class Placement:
-    """Places the refused values of one batch. Each round writes the next attempt of all values together."""
+    """Stores the refused values of one batch in other forms or series.
+
+    Each round writes the next attempt of all values together.
+    """
 
     def __init__(self, prefix: str, write: Write, remarks: Remarks) -> None:
         self._prefix_levels = len(nodes_of(prefix))
@@ -47,7 +68,10 @@ class Placement:
         self._remarks = remarks
 
     def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:
-        """Return the points that were written. Values without any place are added to the remarks."""
+        """Try to store each refused value elsewhere, and return the points that were written.
+
+        Values that fit nowhere are added to the remarks.
+        """
         written: list[Point] = []
         running: list[tuple[_Attempts, RequestError | None]] = [(self._attempts(*each), None) for each in refused]
         while True:
@@ -59,7 +83,10 @@ class Placement:
             running = [(attempts, errors.get(at)) for at, (attempts, _) in enumerate(following)]
 
     def place_marks(self, marks: Sequence[Point], find_texts: FindTexts) -> list[Point]:
-        """Write the marks that have a TEXT series, and return them. There, "none" may end a fault. Others are gaps."""
+        """Write the missing-value marks, such as `n/a`, whose series is TEXT, and return the points written.
+
+        In such a series, "none" may mean that a fault has ended. The other marks are dropped.
+        """
         examples = {(each.device, each.name): each for each in marks}
         own = [each for each in examples.values() if not _fault_of(each)]
         found = {series: series for series in find_texts(own, is_guess=False)}
@@ -82,7 +109,10 @@ class Placement:
         return [each for at, each in enumerate(strings) if at not in errors]
 
     def _write_legal(self, points: Sequence[Point]) -> dict[int, RequestError]:
-        """A suffix can make a path too long. That must cost only its own value."""
+        """Write the points whose paths are legal, and return the errors of all refused points by position.
+
+        A suffix can make a path too long, and only that one value must be lost then.
+        """
         errors: dict[int, RequestError] = {at: error for at, each in enumerate(points) if (error := _fault_of(each))}
         places = [at for at in range(len(points)) if at not in errors]
         if places:
@@ -90,7 +120,7 @@ class Placement:
         return errors
 
     def _other_places(self, point: Point) -> Iterator[Point]:
-        """Where earlier strings of this series may have gone."""
+        """Yield the point in each alternative series to which earlier strings of its series may have gone."""
         yield _in_second_series(point)
         nodes = nodes_of(point.device)
         for count in range(max(self._prefix_levels + 1, _LEAST_LEVELS_OF_SERIES), len(nodes) + 1):
@@ -112,7 +142,7 @@ class Placement:
         return refusal
 
     def _at_device(self, point: Point, refusal: RequestError) -> _Attempts:
-        """Try the value in another form, and then in a second series."""
+        """Try to store a refused value in another form, and then in a second series of the same device."""
         if not _is_wrong_type(refusal) and not _has_series_below(refusal):
             return refusal
         is_kept = False
@@ -135,7 +165,7 @@ class Placement:
         return None if is_kept else error
 
     def _device_beside(self, device: str, error: RequestError) -> str | None:
-        """If the device lies below a series, the same path with `_` after the name of that series."""
+        """Return the device's path with `_` after the series that it lies below, or None for another error."""
         if error.kind is not ErrorKind.BELOW_SERIES:
             return None
         nodes = nodes_of(device)
@@ -158,7 +188,7 @@ def _fault_of(point: Point) -> PathIllegal | None:
 
 
 def _beside(nodes: Sequence[str], count: int) -> str:
-    """The path with `_` after the first `count` nodes."""
+    """Return the path of `nodes` with `_` appended to the last of its first `count` nodes."""
     return ".".join([second_series.with_suffix(".".join(nodes[:count]), "_"), *nodes[count:]])
 
 

@@ -28,15 +28,15 @@ class Record(NamedTuple):
     device: str
     values: dict[str, Any]
     row: PackedRow | None
-    """None if it has only marks."""
+    """The packed values, or None if the record has only marks for missing values, such as `n/a`."""
     marks: dict[str, str]
     time: object
-    """None if the message states no time."""
+    """The timestamp as the message states it, or None if it states none."""
     time_form: str | None
 
 
 class Devices:
-    """Caches the paths of topics."""
+    """Converts MQTT topics to device paths, and caches the results."""
 
     def __init__(self, mapping: Mapping) -> None:
         self._prefix = mapping.prefix
@@ -59,7 +59,10 @@ class Devices:
 
 
 class RecordReader:
-    """Collects the records and the lines of one batch. Their times are read later, all at once."""
+    """Collects the records and the line protocol of one batch of messages.
+
+    Their timestamps are parsed later, all at once.
+    """
 
     def __init__(
         self, mapping: Mapping, precision: Precision, devices: Devices, remarks: Remarks, spellings: Spellings
@@ -152,7 +155,7 @@ class RecordReader:
             self.records.append(Record(position, device, values, row, marks, time, time_form))
 
     def _without_bad(self, position: int, values: dict[str, Any]) -> dict[str, Any]:
-        """A key that cannot be a name, or a string that is no Unicode, costs only its own value."""
+        """Report and leave out each value whose key is no legal name, or whose string is invalid Unicode."""
         good = {}
         for name, value in values.items():
             try:
@@ -166,7 +169,7 @@ class RecordReader:
 
 
 def _reason_of(error: Exception) -> str:
-    """The text for an error of `_BAD_CONTENT`."""
+    """Return the message for the user about an error of one of the types in `_BAD_CONTENT`."""
     match error:
         case PathIllegal():
             return error.message

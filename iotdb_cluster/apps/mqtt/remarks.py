@@ -23,7 +23,7 @@ class About(Enum):
 
 
 class Notice(NamedTuple):
-    """A message is stored, but perhaps not as the user expects."""
+    """A hint for the user that a message was accepted, but perhaps not handled as expected."""
 
     position: int
     text: str
@@ -34,7 +34,7 @@ class Remarks:
     refused: dict[int, str] = field(default_factory=dict)
     """Why a message, or a part of it, can never be written, by its position."""
     notices: dict[tuple[About, str], Notice] = field(default_factory=dict)
-    """By kind and subject. The subject is a topic, a name or a series."""
+    """The first notice for each kind and subject. The subject is a topic, a name or a series."""
 
     def refuse(self, position: int, reason: str) -> None:
         self.refused.setdefault(position, reason)
@@ -43,12 +43,18 @@ class Remarks:
         self.notices.setdefault((about, subject), Notice(position, text))
 
     def note_unit(self, position: int, name: str, unit: str) -> None:
-        """Each unit gets a notice, because a device that changes from W to kW makes its series wrong."""
+        """Note that a value is stored without its unit.
+
+        Each unit gets its own notice, because a device that changes from W to kW makes its series wrong.
+        """
         if unit:
             self.note(position, About.UNIT, f"{name} {unit}", f"'{name}' is stored without its unit '{unit}'")
 
     def note_retained(self, position: int) -> None:
-        """All topics share one notice, because a first run may get thousands of retained messages."""
+        """Note that a retained message without a timestamp was skipped.
+
+        All topics share one notice, because a first run may get thousands of retained messages.
+        """
         text = "retained messages without a time are skipped, because their age is unknown; new messages are stored"
         self.note(position, About.RETAINED, "", text)
 

@@ -16,14 +16,20 @@ _WORD = b"gap"
 
 
 class SubscriberSession(TransferSession):
-    """It lists its refused writes itself, because most values that the cluster refuses get another series."""
+    """The MQTT subscriber's session with the cluster.
+
+    It reports its refused writes itself, because most values that the cluster refuses are then stored in another
+    series.
+    """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.set_login_options(reports_refusals=True, only_writes=True)
 
     def probe(self, points: Sequence[Point]) -> dict[int, RequestError]:
-        """Ask for the types of series, without the right to read. Returns a refusal for each point.
+        """Find out which series are TEXT without the right to read, by a write that must fail.
+
+        Return a refusal for each point.
 
         No series takes a word without quotes, and none is created for it. The refusal of a TEXT series has the kind
         `NEEDS_QUOTES`. The points must be of different series.
@@ -39,7 +45,10 @@ class SubscriberSession(TransferSession):
 
 
 def _block_of_words(name: str, points: Sequence[Point]) -> Block:
-    """A row for each point, in a column without a type. Only the refusals of blocks have a kind."""
+    """Build a block with an unquoted word for each point, in a column without a type.
+
+    A block is used because only the refusals of blocks have an `ErrorKind`.
+    """
     row_ends = np.arange(1, len(points) + 1, dtype="<i4")
     words = BlockColumn(name, None, (row_ends * len(_WORD)).tobytes() + _WORD * len(points))
     times = np.array([point.time for point in points], "<i8")

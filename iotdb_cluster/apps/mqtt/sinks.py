@@ -1,4 +1,4 @@
-"""Where decoded messages go, and how they get into the cluster."""
+"""The interface of a sink, which stores decoded messages, and the sink that writes them to the cluster."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -34,7 +34,11 @@ _CODES_OF_BAD_VALUES = frozenset(
 _CAUSES_REPORTED = 5
 PROBES_OF_REQUEST = 1_000
 BACKLOG_MIN_MESSAGES = 500
-"""Smaller batches go to one node. They gain nothing from the leaders, whose search can delay the times of arrival."""
+"""The least number of messages for which a batch is written directly to the leaders of the data groups.
+
+Smaller batches go to one node. They would gain nothing, and the search for the leaders can delay the arrival
+timestamps.
+"""
 
 
 class Stored(NamedTuple):
@@ -45,14 +49,20 @@ class Stored(NamedTuple):
 class Sink(Protocol):
     @property
     def precision(self) -> Precision:
-        """Raises `RequestError` if it is not known yet."""
+        """The timestamp precision of the destination. Raises `RequestError` if it is not known yet."""
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
-        """Returns when the points are durable. Raises `RequestError` if all of them must be sent again."""
+        """Store the points of the messages, and return once they are durable.
+
+        Raises `RequestError` if all must be sent again.
+        """
 
 
 def _may_pass(error: RequestError) -> bool:
-    """A message is given up only if the cluster has refused its own content. Anything else is worth waiting for."""
+    """Return True if a write that failed with this error should be retried.
+
+    A message is given up only if the cluster has refused its content. Anything else is worth waiting for.
+    """
     return is_transient(error) or not (isinstance(error, StatusError) and error.number in _CODES_OF_BAD_VALUES)
 
 

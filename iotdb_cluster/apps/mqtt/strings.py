@@ -1,4 +1,4 @@
-"""Decides what the strings of a message are: numbers, marks for gaps, or just strings."""
+"""Decides whether each string of a message is a number, a mark for a missing value, or just a string."""
 
 from fnmatch import fnmatchcase
 from typing import Any
@@ -10,11 +10,17 @@ from iotdb_cluster.apps.mqtt.values import Spellings, Untyped, Value, is_gap, pa
 from iotdb_cluster.types.paths import node_of, series_path
 
 _SWITCH_STATES = {"on": True, "off": False}
-"""These count only on request, because a thermometer that is "off" has no temperature of 0."""
+"""The booleans for "on" and "off".
+
+They apply only with `--numeric`, because a thermometer that is "off" does not measure 0.
+"""
 
 
 class StringReader:
-    """Reads the strings of one batch. It adds to `remarks` and `spellings`."""
+    """Converts the strings of one batch of messages to the values that they stand for.
+
+    It adds to `remarks` and `spellings`.
+    """
 
     def __init__(self, mapping: Mapping, remarks: Remarks, spellings: Spellings) -> None:
         self._numeric_names = mapping.numeric_names
@@ -23,7 +29,10 @@ class StringReader:
         self._checked_names: set[str] = set()
 
     def convert(self, position: int, device: str, values: dict[str, Any]) -> dict[str, str]:
-        """Replace the strings that are numbers or booleans. Take the marks for gaps out, and return them."""
+        """Convert the strings in `values` that are numbers or booleans.
+
+        Remove the marks for missing values, and return them.
+        """
         marks = {}
         for name, text in [each for each in values.items() if isinstance(each[1], str)]:
             value = value_of_text(text) if type(text) is Untyped else text

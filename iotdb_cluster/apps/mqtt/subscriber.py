@@ -25,9 +25,9 @@ POLL_S = 0.2
 FIRST_RETRY_S, LONGEST_RETRY_S = 0.2, 10.0
 REPORT_S = 60.0
 BAD_MESSAGES_LOGGED = 10
-"""So many are logged between two reports. All are counted."""
+"""The most bad messages that are logged between two progress reports. All of them are counted."""
 NOTICES_LOGGED = 20
-"""So many are logged between two reports. The others are logged when they come again."""
+"""The most notices that are logged between two progress reports. The others are logged when they occur again."""
 NOTICES_REPEAT_S = 86_400.0
 _NOTICES_REMEMBERED = 100_000
 _TOPIC_SHOWN_CHARACTERS = 200
@@ -35,7 +35,7 @@ _TOPIC_SHOWN_CHARACTERS = 200
 
 @dataclass(slots=True)
 class Counts:
-    """Since the start."""
+    """The numbers of messages and points that the subscriber has handled since it started."""
 
     messages: int = 0
     points: int = 0
@@ -67,7 +67,10 @@ class Subscriber:
         self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
 
     def run(self) -> None:
-        """Return when stopped. Raises `CommandRefused` if the broker refuses this subscriber."""
+        """Receive, store and acknowledge messages until stopped.
+
+        Raises `CommandRefused` if the broker refuses this subscriber.
+        """
         reason = ""
         try:
             while not self._is_stopped():
@@ -87,7 +90,7 @@ class Subscriber:
             log.info("mqtt_ends", **asdict(self.counts))
 
     def _store(self, messages: Sequence[Message]) -> Stored | None:
-        """Try until the messages are stored. None if the subscriber is stopped before that."""
+        """Store the messages, retrying until that succeeds. Return None if the subscriber is stopped first."""
         decoded: Decoded | None = None
         pause_s, last_code = FIRST_RETRY_S, None
         while not self._is_stopped():
@@ -111,7 +114,7 @@ class Subscriber:
         return None
 
     def _pause(self, seconds: float) -> None:
-        """Keep the connection alive meanwhile, and note the arrival of further messages."""
+        """Wait for some seconds, while keeping the broker connection alive and receiving more messages."""
         ends_at_s = time.monotonic() + seconds
         while not self._is_stopped() and (left_s := ends_at_s - time.monotonic()) > 0:
             self._receive(min(left_s, POLL_S))
@@ -156,7 +159,7 @@ class Subscriber:
             self._job.progress = self._sink.precision.from_ns(messages[-1].arrived_ns)
 
     def _tell_notices(self, messages: Sequence[Message], stored: Stored) -> None:
-        """A device repeats its habits in each message, so each notice is told once a day."""
+        """Log the notices about a batch, each at most once a day, because devices repeat their habits."""
         if time.monotonic() >= self._forgets_at_s or len(self._told) >= _NOTICES_REMEMBERED:
             self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
             self._told.clear()

@@ -1,4 +1,4 @@
-"""Gives each row its time: the one in its message, or else that of its arrival."""
+"""Gives each row its timestamp: the one in its message, or else the time at which the message arrived."""
 
 import re
 from collections import defaultdict
@@ -23,18 +23,30 @@ from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import FIRST_SET_TIME_S, LEAST_TIME, Precision
 
 _LEAST_EPOCH = 10**8
-"""A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""
+"""The smallest number that is taken for a Unix timestamp.
+
+A smaller one is before 1974 in any unit, and is probably the sensor's uptime.
+"""
 _NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
 _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
 _LEAST_DATE_IN_DIGITS, _END_OF_DATES_IN_DIGITS = 1970 * 10**10, 2200 * 10**10
-"""20251009120000 is a date with a time. As milliseconds, these numbers would be after the year 2500."""
+"""The range of numbers that are read as a date with a time, such as 20251009120000.
+
+As milliseconds, they would be after the year 2500.
+"""
 _FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
-"""A clock that was never set starts in 1970, 1980 or 2000."""
+"""The earliest plausible timestamp, in seconds. A clock that was never set starts in 1970, 1980 or 2000."""
 _AHEAD_S = 60
 _FAR_AHEAD_S = 30 * 86_400
-"""Forecasts and prices are for the next days, and a wrong zone is less than a day."""
+"""The seconds by which a timestamp must lie in the future to count as wrong.
+
+Forecasts and prices are for the next few days, and a wrong time zone shifts a timestamp by less than a day.
+"""
 _BRIDGED_STEP_S = 10
-"""Arrival times keep their order if the clock is set back by at most so much. After a larger step they follow it."""
+"""The largest backward step of the clock, in seconds, across which arrival times keep their order.
+
+After a larger step, they follow the clock.
+"""
 _GETS_ARRIVAL = "so the values get the time of their arrival"
 _OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -42,7 +54,7 @@ _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
 
 def check_time_format(form: str) -> None:
-    """Raise `CommandRefused` for a format that reads no time. Every message would lose its time."""
+    """Raise `CommandRefused` for an invalid `--time-format`, with which every message would lose its timestamp."""
     if is_pattern(form) and not _is_valid_pattern(form):
         known = ", ".join([*ORDERS, *UNITS, EXCEL])
         raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
@@ -57,7 +69,10 @@ def _is_valid_pattern(pattern: str) -> bool:
 
 
 def form_of(time: object) -> str | None:
-    """The `form` of a `TimeReader` for a time in JSON. None if the time does not show it."""
+    """Guess the format of a timestamp in JSON, as the `form` of a `TimeReader`.
+
+    Return None if the value does not show it.
+    """
     if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
@@ -68,7 +83,7 @@ def form_of(time: object) -> str | None:
 
 
 class StatedTimes:
-    """Collects the times that messages state, and reads all of one form at once."""
+    """Collects the timestamps that messages state, and parses all those of one format at once."""
 
     def __init__(self, zone: tzinfo, precision: Precision) -> None:
         self._zone = zone
@@ -102,7 +117,10 @@ class StatedTimes:
         return times, is_read, notices
 
     def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray, dict[int, str]]:
-        """Return the times, a mask of the unreadable ones, and the offset of winter time for each skipped one."""
+        """Parse timestamps of one format, and return them with a mask of the unreadable ones.
+
+        The third result has the UTC offset of winter time for each local time that the clocks skip.
+        """
         column = pa.array(texts, pa.string())
         reader = TimeReader(UTC, form, self._precision)
         times, is_bad = reader.read(column)
@@ -120,9 +138,9 @@ class StatedTimes:
         return times, is_bad, skipped
 
     def _from_local(self, local: int, arrival: int) -> int:
-        """When the clocks are set back, an hour comes twice. Take the time that is nearer to the arrival.
+        """Convert a local time to UTC. In the hour that occurs twice, choose the time that is nearer to the arrival.
 
-        The order of messages would not tell, because the broker may deliver them again.
+        The order of the messages would not tell, because the broker may deliver them again.
         """
         per_second = self._precision.per_second
         moment = _NAIVE_1970 + timedelta(seconds=local // per_second)
@@ -132,14 +150,17 @@ class StatedTimes:
 
 
 class TimeCheck:
-    """Finds the times of devices whose clock is not set, or is wrong."""
+    """Finds implausible timestamps, which come from devices whose clock is not set or is wrong."""
 
     def __init__(self, precision: Precision, *, takes_any_time: bool) -> None:
         self._precision = precision
         self._takes_any_time = takes_any_time
 
     def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
-        """Rows with their notices. The time of a row with `WRONG_TIME` must not be stored."""
+        """Yield each row with a doubtful timestamp, with the kind and text of a notice.
+
+        A `WRONG_TIME` must not be stored.
+        """
         if self._takes_any_time:
             return
         per_second = self._precision.per_second
@@ -158,7 +179,7 @@ class TimeCheck:
 
 
 class OwnClockCheck:
-    """Says when the clock of this machine is not set, or was set back."""
+    """Adds a notice when the clock of this machine is not set, or was set back."""
 
     def __init__(self) -> None:
         self._last_ns = 0
@@ -191,7 +212,10 @@ class ArrivalTimes:
         self._last: dict[Hashable, int] = {}
 
     def next_time(self, series: Iterable[Hashable], arrival: int) -> int:
-        """The time of a row with values of these series. Rows must come in the order of their arrival."""
+        """Return a new arrival timestamp for a row with values of these series.
+
+        Rows must come in the order of their arrival.
+        """
         if arrival < self._now - self._bridged_step:
             self._now = arrival
             self._last.clear()

@@ -12,10 +12,13 @@ _SHARED = re.compile(r"\$share/[^/]+/")
 
 
 class Template:
-    """Chooses the levels of a topic: `{2}` is the second one, `{2...}` all from there on, and other text stays."""
+    """The `--template` that chooses which levels of a topic become the path.
+
+    `{2}` is the second level, `{2...}` stands for all levels from the second on, and other text stays as it is.
+    """
 
     def __init__(self, text: str = "") -> None:
-        """Without a `text`, all levels count. Raises `CommandRefused`."""
+        """Check the template, and raise `CommandRefused` if it is malformed. An empty `text` chooses all levels."""
         self._text = text or "{1...}"
         if re.search("[{}]", _PLACEHOLDER.sub("", self._text)):
             raise CommandRefused(
@@ -23,7 +26,10 @@ class Template:
             )
 
     def levels_of(self, topic: str) -> list[str]:
-        """The names for a path. Empty levels are left out, because a path has none. Raises `BadMessage`."""
+        """Apply the template to a topic, and return the levels of the path.
+
+        Empty levels are left out, because a path has none. Raises `BadMessage` if the topic has too few levels.
+        """
         levels = [level for level in topic.split("/") if level]
 
         def chosen(placeholder: re.Match[str]) -> str:
@@ -38,7 +44,7 @@ class Template:
 
 
 def check_filter(text: str, option: str = "--topic") -> None:
-    """Raise `CommandRefused` unless a broker can subscribe to this."""
+    """Raise `CommandRefused` unless `text` is a valid MQTT topic filter."""
     *upper, last = levels = text.split("/")
     has_misplaced_wildcard = "#" in upper or any(len(each) > 1 and re.search("[#+]", each) for each in levels)
     if has_misplaced_wildcard or not (upper or last):
@@ -46,13 +52,16 @@ def check_filter(text: str, option: str = "--topic") -> None:
 
 
 def without_share(text: str) -> str:
-    """The filter of a shared subscription without its group."""
+    """Return a topic filter without the prefix `$share/GROUP/` of a shared subscription."""
     shared = _SHARED.match(text)
     return text if shared is None else text[shared.end() :]
 
 
 def without_covered(filters: Sequence[str]) -> list[str]:
-    """Leave out each filter whose topics another one has, too. A broker may send a copy for each filter."""
+    """Return the filters without those that another filter covers.
+
+    A broker may send a copy of a message for each filter.
+    """
     distinct = list(dict.fromkeys(filters))
     kept: list[str] = []
     for at, each in enumerate(distinct):
@@ -62,7 +71,7 @@ def without_covered(filters: Sequence[str]) -> list[str]:
 
 
 def covers(wide: str, narrow: str) -> bool:
-    """True if the filter `wide` matches the topic `narrow`, or all topics of that filter."""
+    """Return True if the filter `wide` matches the topic `narrow`, or all topics that the filter `narrow` matches."""
     if narrow.startswith("$") and wide.startswith(("#", "+")):
         return False  # Wildcards do not match the broker's own topics, such as $SYS.
     for outer, inner in zip_longest(wide.split("/"), narrow.split("/")):

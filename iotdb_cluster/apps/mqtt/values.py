@@ -22,7 +22,7 @@ FIELDS_MAX_COUNT = 10_000
 NUMBER_TYPES = frozenset({int, float})
 _INT64 = range(-(2**63), 2**63)
 _WORD_MAX_CHARACTERS = 40
-"""A longer string is neither a number nor a mark for a missing value."""
+"""The length of the longest string that can be a number or a mark for a missing value."""
 _NOT_PLAIN = kind.DECORATED | kind.COMMA | kind.MAYBE_COMMA
 _PLAIN_DECIMAL = re.compile(r"[-+]?[0-9]{1,15}(?:\.[0-9]+)?")
 _MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
@@ -30,7 +30,7 @@ _MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
 Value = bool | int | float | str
 
 Spellings = dict[tuple[int, str, object], str]
-"""How a message wrote a value, by the position of the message, the measurement in stored form, and the value."""
+"""The original text of each value, keyed by its message's position, its measurement in stored form, and the value."""
 
 
 class Untyped(str):
@@ -48,7 +48,7 @@ class Point(NamedTuple):
     time: int
     value: Value
     spelling: str = ""
-    """How the message wrote a number, such as `007` or `1.10`."""
+    """The original text of a number in the message, such as `007` or `1.10`."""
 
     def as_string(self) -> "Point":
         if isinstance(self.value, str):
@@ -62,12 +62,15 @@ class Parsed(NamedTuple):
 
 
 def is_gap(text: str) -> bool:
-    """True for a mark such as `n/a` or `unavailable`."""
+    """Return True if the text is a mark for a missing value, such as `n/a` or `unavailable`."""
     return text.strip().lower() in kind.NO_VALUE or (text[:1] == "#" and value_of_text(text) is None)
 
 
 def parse_string(text: str) -> Parsed | None:
-    """The number or boolean in a string such as `236.8`, `21,5` or `21.5 °C`. `1,002` has two meanings, so none."""
+    """Return the number or boolean in a string such as `236.8`, `21,5` or `21.5 °C`, or None if there is none.
+
+    An ambiguous number such as `1,002` also gives None.
+    """
     if len(text) > _WORD_MAX_CHARACTERS:
         return None
     text = text.strip()
@@ -90,7 +93,7 @@ def _decorated_number(text: str) -> Parsed | None:
 
 
 def points_of(rows: MixedRows, positions: Sequence[int]) -> Iterator[Point]:
-    """The values of rows. `positions` has the message of each row."""
+    """Yield a `Point` for each value of the rows. `positions` has the position of each row's message."""
     fields, *cells = rows.cells()
     for row, place, at in zip(*cells, strict=True):
         yield point_at(rows, row, fields[place], at, positions[row])
@@ -109,7 +112,7 @@ def point_at(rows: MixedRows, row: int, field: Field, at: int, position: int) ->
 
 
 def rows_of(points: Sequence[Point]) -> MixedRows:
-    """A row for each point."""
+    """Convert points to rows, with one row for each point."""
     collector = RowCollector()
     for each in points:
         collector.add_row(each.device, collector.row_of({name_of(each.name): each.value}))
@@ -117,7 +120,10 @@ def rows_of(points: Sequence[Point]) -> MixedRows:
 
 
 def type_of(value: object) -> DataType:
-    """Whole numbers are DOUBLE, too, because the next message may have 70.5 where this one has 70."""
+    """Return the data type in which a value is stored.
+
+    Integers are DOUBLE, too, if that is exact, because the next message may have 70.5 where this one has 70.
+    """
     if type(value) is bool:
         return DataType.BOOLEAN
     if type(value) is float or (type(value) is int and abs(value) <= EXACT_IN_DOUBLE):
@@ -126,7 +132,10 @@ def type_of(value: object) -> DataType:
 
 
 def value_of_text(text: str) -> object:
-    """Read a string without a type as a number, a boolean or itself. `n/a` and the like are None."""
+    """Convert an untyped string to a number or a boolean, or else return it unchanged.
+
+    `n/a` and the like become None.
+    """
     return _value_of_word(text) if len(text) <= _WORD_MAX_CHARACTERS else text
 
 
@@ -147,18 +156,24 @@ def _value_of_word(text: str) -> object:
 
 
 class RowCollector(RowBuilder):
-    """The rows of one batch of messages."""
+    """Builds the rows of one batch of messages."""
 
     def __init__(self) -> None:
         super().__init__()
         self._numeric_shapes: dict[tuple[str, ...], int] = {}
         self._mixed_shapes: dict[tuple[tuple[str, ...], tuple[DataType, ...]], tuple[int, str]] = {}
-        """The number and the format for `struct`, by names and types."""
+        """The number of each row shape and its format for `struct`, by the names and types of its fields."""
         self._fields: dict[tuple[str, DataType], Field] = {}
-        """Devices that report only changes have few fields, but nearly as many lists of them as messages."""
+        """A cache of the fields by name and type.
+
+        Devices that report only changes have few fields, but combine them differently in nearly every message.
+        """
 
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
-        """Convert at least one value, by name, without adding the row. Raises `BadMessage` or `PathIllegal`."""
+        """Pack the values of a non-empty record as a row, without adding the row.
+
+        Raises `BadMessage` or `PathIllegal`.
+        """
         values = record.values()
         is_numeric = NUMBER_TYPES.issuperset(map(type, values))
         if not (values and is_numeric and min(values) >= -EXACT_IN_DOUBLE and max(values) <= EXACT_IN_DOUBLE):

@@ -1,4 +1,4 @@
-"""The order in which a sender works on its times, and what it has finished but not yet told the edge."""
+"""Decides which time ranges a pipe's sender handles next, and holds the finished work that it has yet to report."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -16,28 +16,28 @@ class Work(Enum):
     DELETE = auto()
     CHECK = auto()
     SWEEP = auto()
-    """A check that the sender makes by itself, and that the pipe does not wait for."""
+    """A periodic comparison that the sender starts by itself, and that the pipe does not wait for."""
 
 
 class Task(NamedTuple):
     work: Work
     spans: Sequence[MarkedSpan]
-    """In the order of their urgency."""
+    """The time ranges to handle, the most urgent first."""
     is_fresh: bool = False
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What has become of some spans."""
+    """The result of handling some time ranges: which of them are done, and which losses were found."""
 
     done: list[MarkedSpan]
-    """Whole spans, and at the end perhaps the first part of one."""
+    """The finished time ranges. The last one may be only the first part of a requested range."""
     points: int = 0
-    """How many the edge has at these times."""
+    """The number of points that the edge has in the finished time ranges."""
     without_surplus: list[MarkedSpan] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
     too_old: list[Loss] = field(default_factory=list)
-    """What the centre's time to live has refused."""
+    """The points that the centre has refused because they are older than its TTL."""
 
     @classmethod
     def of(cls, pieces: Sequence[SpanPiece]) -> "Outcome":
@@ -46,7 +46,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Finished:
-    """The content of the sender's next step."""
+    """The finished work and the changes to the list of losses that the sender has yet to record at the edge."""
 
     sent: list[MarkedSpan] = field(default_factory=list)
     checked: list[MarkedSpan] = field(default_factory=list)
@@ -65,9 +65,11 @@ class Finished:
 
 
 def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[MarkedSpan], near: int) -> Task | None:
-    """The `fresh` times come first, so that the centre is current while a backlog drains. Then the oldest follow.
+    """Return the sender's next task, or None if no work is pending.
 
-    Times that are `near` each other become one span, because each span costs a count on both sides.
+    The `fresh` (most recently changed) time ranges come first, so that the centre stays current while a backlog drains.
+    Deletes, older writes and checks follow. Ranges that are `near` each other are merged, because each range costs a
+    count on both sides.
     """
     if writes := _together(subtracted(fresh, finished.sent), near):
         return Task(Work.CHANGES, writes[::-1], is_fresh=True)

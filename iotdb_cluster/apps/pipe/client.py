@@ -42,7 +42,7 @@ from iotdb_cluster.types.precision import Precision
 TIMEOUT_MS = 30_000
 LONGEST_TIMEOUT_MS = 960_000
 _OVERHEAD_BYTES = 200
-"""About what the frames, the names and the headers of TCP add to a call and its answer."""
+"""The approximate number of bytes that frames, names and TCP headers add to a call and its response."""
 _CELL_BYTES = 9
 _REPETITIONS = 4
 _CA_FLAG = "--ca-file"
@@ -56,10 +56,11 @@ class _Response(NamedTuple):
 
 
 class PipeClient(InternalSession):
-    """A session for one database. Paths are relative to it. Errors begin with `label`, such as "at the edge".
+    """A pipe sender's session with one database, at either the edge (source) or the centre (target).
 
-    `view` or `step` must come first. No call is repeated after an unknown outcome: the sender starts anew instead.
-    Only a caller that changes nothing may set `only_reads`, and then each call is.
+    Device paths are relative to the database. Error messages begin with `label`, such as "at the edge". Call `view` or
+    `step` first. A call with an unknown outcome is not retried, because the sender starts anew instead. A caller that
+    changes nothing may set `only_reads`, which turns such retries on.
     """
 
     def __init__(
@@ -73,12 +74,15 @@ class PipeClient(InternalSession):
         self.pace = pace
         self.database = Database(path, b"")
         self.can_widen = False
-        """True if the last view had notes. They came with the same format as widened series."""
+        """True if the cluster can widen the type of a series.
+
+        It can if its last view of the pipe had notes, because both features came with the same format.
+        """
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
-        """Both are those of the last `DigestResponse`."""
+        """The times that the cluster has deleted as expired, and those that it refuses, as of the last count."""
         self.ca_flag = _CA_FLAG
-        """Takes the place of the flag that a node recommends if it requires TLS."""
+        """The flag that our error messages name instead of `--ca-file` when a node requires TLS."""
         self.only_reads = False
         self.login_count = 0
         self._last_logins: dict[Route, Login] = {}
@@ -103,22 +107,31 @@ class PipeClient(InternalSession):
     # -- reading -------------------------------------------------------------------------------------------------------
 
     def version(self) -> int:
-        """It changes with the series, but not with their tags, attributes and aliases."""
+        """Return the version of the database's schema.
+
+        It changes with the series, but not with their tags, attributes and aliases.
+        """
         with self._labelled():
             return self.schema_version(self.database.path + BELOW)
 
     def schema(self, expected: PipeSchema) -> PipeSchema:
-        """The schema of the database. If it equals the expected one, that is returned, and only a digest is sent."""
+        """Fetch the schema of the database.
+
+        If it equals `expected`, only a digest is transferred, and `expected` itself is returned.
+        """
         body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected)).body
         return codec.read_schema(PayloadReader(body, "schema")) if body else expected
 
     def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
-        """The digests of whole devices, and whether they are complete. They are not if there are too many points."""
+        """Return a digest for each device in the scope, and whether the result is complete.
+
+        It is incomplete if the scope has too many points.
+        """
         response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
         return response.by_scope[0], response.is_complete
 
     def digests(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[DigestTable]:
-        """The digests of each scope, in as few calls as possible."""
+        """Fetch the digests (point counts and checksums) of each scope, in as few calls as possible."""
         totals = [DigestTable() for _ in scopes]
         waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
@@ -137,13 +150,19 @@ class PipeClient(InternalSession):
         return totals
 
     def confirm(self) -> None:
-        """Raise an error if the database is gone, or the user may not read it. Also renews the expired times."""
+        """Raise an error if the database is gone, or the user may not read it.
+
+        This call also refreshes `deleted` and `refused`.
+        """
         self.count(Scope(0, -1), 1)
 
     def rows(
         self, devices: Sequence[str], first: int, last: int, names: Sequence[str] | None = None
     ) -> Iterator[DeviceRows]:
-        """The rows of sorted devices. Without the privilege there are none, so `confirm` or a `step` must follow."""
+        """Yield the rows of the given devices, which must be sorted, from time `first` to `last`.
+
+        A user without the read privilege just gets no rows, so `confirm` or a `step` must follow.
+        """
         begin = len(self.database.path)
         begun_s = self.pace.timer.now_s()
         with self._labelled():
@@ -165,7 +184,7 @@ class PipeClient(InternalSession):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
 
     def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
-        """Returns how many points were refused as expired."""
+        """Write packed rows, and return how many of their points were refused as expired."""
         body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route).body
         return read_all(PayloadReader.i64, "expired points", body)
 
@@ -196,7 +215,11 @@ class PipeClient(InternalSession):
         return view
 
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
-        """A repeatable call of `Failover` would give up a count after 5 s, and start more copies of it."""
+        """Call a Thrift method, and retry after an unknown outcome only if `only_reads` is set.
+
+        The retries of `Failover` are not used, because they would give up a count after 5 s and start more copies of
+        it.
+        """
         failover = route or self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
             with suppress(OutcomeUnknown):  # The last attempt raises it.
@@ -252,6 +275,6 @@ def check_precisions(edge: PipeClient, centre: PipeClient) -> None:
 
 
 def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-    """As many as fit into a request, but at least one."""
+    """Return as many of the leading scopes as fit into one request, but at least one."""
     named = accumulate(len(scope.devices or ()) for scope in scopes[:SCOPES_MAX])
     return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])

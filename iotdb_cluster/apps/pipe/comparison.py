@@ -23,7 +23,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan, subtracted
 
 READ_MAX_POINTS = 1_000
-"""Series that differ are read from the centre once they have at most so many points on both sides together."""
+"""The most points, on both sides together, for which differing series are read and compared point by point."""
 
 
 class DifferenceKind(Enum):
@@ -32,11 +32,17 @@ class DifferenceKind(Enum):
     SURPLUS = "surplus"
     """Only the centre has points at these times."""
     UNEQUAL = "unequal"
-    """Both have points. In an exact comparison, these have the same times, and other values."""
+    """Both sides have points, but these differ.
+
+    In an exact comparison, they have the same timestamps and different values.
+    """
 
 
 class Difference(NamedTuple):
-    """It concerns a series, or a `WHOLE_DEVICE`. There are points at the times `first` and `last`."""
+    """A time range in which a series, or a `WHOLE_DEVICE`, differs between the edge and the centre.
+
+    There are points at the timestamps `first` and `last`.
+    """
 
     kind: DifferenceKind
     device: str
@@ -58,12 +64,15 @@ class Difference(NamedTuple):
         return self.device, self.name
 
     def outside(self, times: Iterable[MarkedSpan]) -> list["Difference"]:
-        """The parts at other times. Each keeps `points`, which is then an upper bound."""
+        """Return the parts of this difference that lie outside `times`.
+
+        Each keeps `points`, which is then an upper bound.
+        """
         return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
 
 
 class _SuspectRange(NamedTuple):
-    """Times in which some of the selected series may differ."""
+    """A time range in which some of the selected series may differ."""
 
     first: int
     last: int
@@ -75,13 +84,15 @@ class _SuspectRange(NamedTuple):
 
 
 class Comparison:
-    """Compares pieces. `with_surplus` also looks for points that only the centre has.
+    """Finds the differences between the points of the edge (source) and the centre (target) in given time ranges.
 
-    With `unequal_points`, the comparison is not exact: it ends at series or devices with at most so many points at the
-    edge, because sending them costs less than a closer look.
+    With `with_surplus`, it also looks for points that only the centre has.
 
-    A point that has expired at the edge is no surplus. But the edge takes points at such times again after its time to
-    live or its clock was corrected. `with_reopened` looks at all times of the devices to which that has happened.
+    With `unequal_points`, the comparison is not exact: it stops at series or devices that have at most that many points
+    at the edge, because sending them costs less than a closer look.
+
+    A point that has expired at the edge is no surplus. But the edge accepts points at expired times again after its TTL
+    or its clock was corrected. `with_reopened` compares the whole history of the devices to which that has happened.
     """
 
     def __init__(
@@ -102,7 +113,10 @@ class Comparison:
         """True once the centre has shown points of a device whose digests differ."""
 
     def differences(self, pieces: Sequence[SpanPiece]) -> Iterator[list[Difference]]:
-        """The differences in batches. Those of a batch concern only whole devices, or only series."""
+        """Yield the differences within the pieces, in batches.
+
+        A batch concerns either only whole devices or only series.
+        """
         scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
         suspects: list[_SuspectRange] = []
         for piece, scope, at_centre in zip(pieces, scopes, self._centre.digests(scopes), strict=True):
@@ -118,7 +132,10 @@ class Comparison:
                 suspects[:0] = yield from self._by_series(suspect, at_edge, at_centre)
 
     def _compared_times(self, piece: SpanPiece) -> tuple[int, int]:
-        """The centre may have years that have expired at the edge. It should not count them for nothing."""
+        """Return the first and last time of a piece that must be compared.
+
+        The centre may have years of data that have expired at the edge, and should not count them needlessly.
+        """
         first, last, _ = piece.span
         begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
         if not self._with_surplus:
@@ -137,7 +154,10 @@ class Comparison:
     def _by_devices(
         self, piece: SpanPiece, scope: Scope, at_centre: DigestTable
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
-        """Yields the differences that need no closer look, and returns the rest."""
+        """Compare the digests of whole devices.
+
+        Yield the differences that need no closer look, and return the ranges that do.
+        """
         missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
@@ -153,7 +173,10 @@ class Comparison:
     def _by_series(
         self, suspect: _SuspectRange, at_edge: DigestTable, at_centre: DigestTable
     ) -> Generator[list[Difference], None, list[_SuspectRange]]:
-        """As `_by_devices`."""
+        """Compare the digests of single series.
+
+        Yield the differences found, and return the half ranges that need a closer look.
+        """
         keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
         differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
@@ -175,7 +198,10 @@ class Comparison:
         return halves
 
     def _wanted(self, differences: Iterable[Difference]) -> list[Difference]:
-        """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
+        """Filter out surplus (points that only the centre has) if it is not asked for, or has expired at the edge.
+
+        This uses the expiry that the edge has reported after reading its points.
+        """
         deleted = self._expired_times()
         wanted = []
         for difference in differences:
@@ -197,7 +223,7 @@ class Comparison:
 def _sorted_out(
     at_edge: DigestTable, at_centre: DigestTable, keys: Iterable[SeriesKey]
 ) -> tuple[list[RangeDigest], list[RangeDigest], list[tuple[RangeDigest, RangeDigest]]]:
-    """The digests that only the edge has, those that only the centre has, and the pairs that differ."""
+    """Return the digests that only the edge has, those that only the centre has, and the pairs that differ."""
     missing = []
     surplus = []
     mixed = []
@@ -219,7 +245,11 @@ class _Points(NamedTuple):
 def _points_of(
     side: PipeClient, keys: set[SeriesKey], first: int, last: int, types: dict[SeriesKey, DataType]
 ) -> dict[SeriesKey, _Points]:
-    """Each series must have its type in `types`, or is entered there. Equal values of two types have other bits."""
+    """Read the timestamps and value bits of the given series from one side of the pipe.
+
+    The type of each series is recorded in `types`. If `types` already has another one, this raises `TypeChanged`,
+    because equal values of two types have different bits.
+    """
     parts: dict[SeriesKey, list[_Points]] = {}
     names = sorted({name for _, name in keys})
     for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
@@ -236,7 +266,7 @@ def _points_of(
 
 
 def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Difference]:
-    """The runs of neighbouring times at which a series differs in the same way."""
+    """Yield a `Difference` for each run of consecutive timestamps at which a series differs in the same way."""
     times = np.union1d(mine.times, theirs.times)
     shared, in_mine, in_theirs = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
     masks = {

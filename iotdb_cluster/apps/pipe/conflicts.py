@@ -14,7 +14,9 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, joined, subtracted,
 
 
 class Conflicts:
-    """The edge wins, except where the pipe's `Protection` says that the centre had something else first.
+    """Decides whose value or label is kept when the edge and the centre disagree.
+
+    The edge wins, except where the pipe's `Protection` says that the centre had something else first.
 
     - With `saved`, the edge wins everywhere, and all that the centre loses is saved first.
     - Otherwise, with `protects_all`, the centre wins everywhere. Its own clients may still be writing.
@@ -30,7 +32,7 @@ class Conflicts:
     # -- values --------------------------------------------------------------------------------------------------------
 
     def need_exact_comparison(self, times: MarkedSpan) -> bool:
-        """False if all the edge's rows of these times may be sent without a look at the centre's values."""
+        """Return False if the edge's rows in this time range may be sent without checking the centre's values."""
         if self.saved is not None or self.protects_all:
             return True
         protection = self._lease.protection
@@ -43,7 +45,10 @@ class Conflicts:
         return joined(within([*protection.uncompared, *protection.values.of(key)], times))
 
     def after_comparison(self, compared: Sequence[MarkedSpan], kept: SeriesRanges) -> None:
-        """An exact comparison of all series has left these ranges of the centre as they were."""
+        """Update the protection after an exact comparison of all series in the time ranges `compared`.
+
+        `kept` has the ranges in which the centre's values were left as they were. These stay protected.
+        """
         protection = self._lease.protection
         values = protection.values.without_times(compared) if self._renews else protection.values
         self._lease.protection = protection._replace(
@@ -52,14 +57,17 @@ class Conflicts:
         )
 
     def forget_series(self, keys: Collection[SeriesKey]) -> None:
-        """The centre lacks these series, so it has no values of them to lose."""
+        """Stop protecting the values of these series. The centre lacks them, so it has no values to lose."""
         protection = self._lease.protection
         self._lease.protection = protection._replace(values=protection.values.without_series(keys))
 
     # -- labels --------------------------------------------------------------------------------------------------------
 
     def relabelled(self, device: str, mine: Measurement, theirs: Measurement) -> Measurement:
-        """The centre's series as it should be. A protected one only gets the labels that it lacks."""
+        """Return the centre's series with the labels that it should have.
+
+        A protected series only gets the labels that it lacks.
+        """
         if self.saved is None and self._protects_labels((device, mine.name)):
             return with_labels(theirs, labels_of(mine) | labels_of(theirs))
         if self.saved is not None and has_other_labels(theirs, mine):

@@ -1,4 +1,4 @@
-"""Makes some times of the centre equal to the edge, as far as the rules of a pipe allow that.
+"""Makes the centre's points in given time ranges equal to the edge's, as far as the rules of a pipe allow.
 
 Each method takes spans in the order of their urgency, and handles as many of them as the link carries in some seconds.
 """
@@ -34,7 +34,10 @@ from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, SpanKind, joined, s
 from iotdb_cluster.types.widening import NARROWER
 
 _GROWTH_OF_EQUAL_PIECES = 8
-"""A piece that is equal costs nearly nothing on the link. So the one after it is so many times as large."""
+"""The factor by which the next piece (time range) grows after one that was equal on both sides.
+
+An equal piece costs almost nothing on the link.
+"""
 
 
 class Copier:
@@ -63,7 +66,10 @@ class Copier:
         self.counts = Counts()
 
     def copy_changes(self, spans: Sequence[MarkedSpan]) -> Outcome:
-        """Points were written at these times. The times name no series, so they lift no protection."""
+        """Send the points of the changed time ranges that the centre lacks or has with other values.
+
+        The ranges do not say which series were written, so they lift no protection of the centre's values.
+        """
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         if self._may_conflict(pieces):
@@ -73,7 +79,10 @@ class Copier:
         return outcome
 
     def check(self, spans: Sequence[MarkedSpan], link: Link) -> Outcome:
-        """The sides may differ at these times, for no known reason. Nothing is removed."""
+        """Compare time ranges in which the sides may differ for no known reason, and send what the centre needs.
+
+        Nothing is removed.
+        """
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         protected = [piece for piece in pieces if within(link.protected_ranges, piece.span)]
@@ -88,10 +97,11 @@ class Copier:
         return outcome
 
     def carry_deletes(self, spans: Sequence[MarkedSpan], link: Link, deletes: Sequence[MarkedSpan] | None) -> Outcome:
-        """Remove the points that the edge lacks at these times, of the series that the patterns match.
+        """Replicate deletes: remove the centre's points that the edge lacks, in the series and time ranges of `spans`.
 
-        A DELETE itself is never repeated. Its span may be joined from several, and so cover more than they did.
-        `deletes` says what they have named. It is None if the edge cannot tell, because it lacks format 9.
+        A DELETE statement itself is never repeated. A span may be merged from several statements, and so cover more
+        than they did. `deletes` says what the statements named. It is None if the edge cannot tell, because it lacks
+        format 9.
         """
         if self._conflicts.protects_all:
             link = link._replace(protected_ranges=(ALL_TIMES,))
@@ -104,9 +114,9 @@ class Copier:
         return outcome
 
     def times_without_dropped_series(self, deletes: Sequence[MarkedSpan]) -> list[MarkedSpan]:
-        """For each series that the edge has just dropped, the times at which the centre has no points of it.
+        """For each series that the edge has just dropped, return the time ranges outside its points at the centre.
 
-        Only at these times will a DELETE be carried if the series is created again.
+        If the series is created again, a DELETE is replicated only within these ranges.
         """
         database = self._edge.database.path
         free: list[MarkedSpan] = []
@@ -119,7 +129,7 @@ class Copier:
         return free
 
     def list_deletes(self, spans: Sequence[MarkedSpan]) -> Outcome:
-        """As `carry_deletes`, for a sender that must not remove anything."""
+        """Record as losses the deletes that are not replicated, for a sender that must not remove anything."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
         for surplus in self._deleted_points(pieces, outcome):
@@ -129,7 +139,7 @@ class Copier:
     # -- comparing -----------------------------------------------------------------------------------------------------
 
     def _next_pieces(self, spans: Sequence[MarkedSpan]) -> list[SpanPiece]:
-        """Small spans are handled together, because each call to the centre costs a round trip."""
+        """Return the next pieces to compare, taken from the beginning of `spans`."""
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
         max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
         pieces: list[SpanPiece] = []
@@ -172,14 +182,17 @@ class Copier:
         return times
 
     def _times_of_foreign_series(self, pieces: Sequence[SpanPiece]) -> list[MarkedSpan]:
-        """The centre has series that are not carried. The edge may create one later, and then a DELETE matches it."""
+        """Return the time ranges in which the centre has points of series that the pipe does not replicate.
+
+        The edge may create such a series later, and a DELETE would then match it.
+        """
         digests = self._series_at_centre(pieces, self._schemas.foreign_devices)
         return [
             MarkedSpan(digest.first, digest.last) for digest in digests if not self._schemas.is_carried(*digest.key)
         ]
 
     def _left_out_at_centre(self, pieces: Sequence[SpanPiece]) -> list[tuple[SeriesKey, MarkedSpan]]:
-        """The times at which the centre has points of the series that are left out."""
+        """Return the time ranges in which the centre has points of the series that the pipe has to leave out."""
         keys = {series.key for series in self._schemas.left_out}
         digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
         return [(digest.key, MarkedSpan(digest.first, digest.last)) for digest in digests if digest.key in keys]
@@ -189,7 +202,7 @@ class Copier:
         return [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
 
     def _extent_at_centre(self, keys: Collection[SeriesKey]) -> MarkedSpan | None:
-        """From the first to the last point of some series."""
+        """Return the time range of the centre's points of these series, or None if it has none."""
         devices = tuple(sorted({device for device, _ in keys}))
         scopes = [Scope(LEAST_TIME, GREATEST_TIME, devices)] if devices else []
         tables = self._centre.digests(scopes, by_series=True)
@@ -201,7 +214,10 @@ class Copier:
     def _named_by(
         self, deletes: Sequence[MarkedSpan], surplus: Sequence[Difference], outcome: Outcome
     ) -> list[Difference]:
-        """The parts of a surplus that a DELETE has certainly removed at the edge. Lists those that are in doubt."""
+        """Return those parts of the centre's extra points that a DELETE has certainly removed at the edge.
+
+        Parts that are in doubt, or of which the centre has the only copy, are added to `outcome` as losses.
+        """
         named: list[Difference] = []
         for diff in surplus:
             verdict = judge_surplus(deletes, _path_of(self._edge.database.path, diff.key), diff.span)
@@ -211,7 +227,10 @@ class Copier:
         return named
 
     def _deleted_points(self, pieces: Sequence[SpanPiece], outcome: Outcome) -> Iterator[list[Difference]]:
-        """Yields the points that only the centre has because of a DELETE. Lists those of which that is not known."""
+        """Yield the points in the deleted ranges that only the centre has.
+
+        Those that cannot be judged are added to `outcome` as losses.
+        """
         database = self._edge.database.path
         for piece in pieces:
             pattern = Pattern.parse(piece.span.deleted)
@@ -234,7 +253,10 @@ class Copier:
 
     @contextmanager
     def _outbox(self, outcome: Outcome) -> Iterator[Outbox]:
-        """After an error, its content is forgotten. The times stay pending."""
+        """Provide an `Outbox` for writes to the centre, and flush it at the end of the block.
+
+        After an error, its content is discarded, and the time ranges stay pending.
+        """
         outbox = Outbox(self._centre, self.fencing_token, self.counts, self._conflicts.saved, self._after_request)
         yield outbox
         outbox.flush()
@@ -250,7 +272,10 @@ class Copier:
     def _send_exactly(
         self, pieces: Sequence[SpanPiece], outcome: Outcome, *, with_surplus: bool
     ) -> tuple[MarkedSpan, ...]:
-        """Send only the points that differ and are not protected. Returns the times of the centre's own points."""
+        """Send only the points that differ and are not protected.
+
+        Return the time ranges in which the centre keeps points of its own.
+        """
         centre_only: tuple[MarkedSpan, ...] = ()
         # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.
         kept = SeriesRanges().with_ranges(
@@ -315,10 +340,11 @@ class Copier:
             yield _with_cells(scanned, self._wanted_cells(scanned, batch))
 
     def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
-        """For each column, the rows that a batch names, of the series that are carried.
+        """Return a mask for each column that selects the cells which the differences in `batch` call for.
 
-        A series that is too new for the schema is not lost: its changes are still waiting. That is not true of one that
-        was widened during the round, so this raises `TypeChanged`.
+        Only replicated series are selected. A series that is too new for the known schema is not lost, because its
+        changes are still waiting. That is not true of a series whose type was widened during the round, so this raises
+        `TypeChanged` for it.
         """
         numbers: dict[frozenset[ColumnKey], int] = {}
         carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]

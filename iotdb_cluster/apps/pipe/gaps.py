@@ -1,4 +1,4 @@
-"""Notices that the centre may lack points whose times are not pending, and has these times checked or listed."""
+"""Notices when the centre may lack points that the pipe counts as sent, and schedules a check or records a loss."""
 
 from collections.abc import Callable, Collection, Sequence
 
@@ -11,11 +11,17 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.spans import ALL_TIMES, MarkedSpan, subtracted
 
 _TTL_RULES_MAX = 256
-"""The notes follow so many times to live of the centre. The daily comparison covers the devices of the others."""
+"""The most TTL rules of the centre that the pipe's notes track.
+
+The daily comparison covers the devices of the other rules.
+"""
 
 
 class Gaps:
-    """Each method stores its check before the sign of the gap is gone. So a sender may die at any moment."""
+    """Detects events that may have left gaps in the centre's data, and schedules comparisons of those time ranges.
+
+    Each method stores its check before the evidence of the gap disappears, so the sender may die at any moment.
+    """
 
     def __init__(self, edge: PipeClient, centre: PipeClient, lease: PipeLease, keep_alive: Callable[[], None]) -> None:
         self._edge = edge
@@ -23,10 +29,16 @@ class Gaps:
         self._lease = lease
         self._keep_alive = keep_alive
         self._left_out: set[SeriesKey] | None = None
-        """The whole list, of which the notes may have only a part. None before the first look."""
+        """All series that the pipe leaves out, or None before the first look.
+
+        The stored notes may have only a part of this list.
+        """
 
     def before_creating(self, keys: Collection[SeriesKey]) -> None:
-        """The centre lacks these series. It may have had them, and then their older points must be sent again."""
+        """Schedule a check of the history of series that are about to be created at the centre.
+
+        The centre may have had them before, and then their older points must be sent again.
+        """
         missing = set(keys) - {series.key for series in self._lease.notes.left_out or ()}
         if not missing:
             return
@@ -35,7 +47,10 @@ class Gaps:
         self._lease.check_again([span for span in finished if self._has_points(missing, span)])
 
     def follow_left_out(self, left_out: Sequence[LeftOutSeries]) -> None:
-        """A series that is no longer left out needs its history."""
+        """Record which series the pipe leaves out, and schedule a full check if one of them is no longer left out.
+
+        Such a series needs its history.
+        """
         stored = self._lease.notes.left_out or ()
         keys = {series.key for series in left_out}
         before = {series.key for series in stored}.union(self._left_out or ())
@@ -46,7 +61,7 @@ class Gaps:
         self._lease.notes = self._lease.notes._replace(left_out=tuple(left_out[:LEFT_OUT_MAX]))
 
     def follow_centre_expiry(self) -> None:
-        """Check the times that the centre takes again, because its time to live or its clock was corrected."""
+        """Schedule a check of the time ranges that the centre accepts again after its TTL or clock was corrected."""
         old = self._lease.notes.centre_expiry or CentreExpiry()
         new = CentreExpiry(_widest_rules(self._centre.deleted), _widest_rules(self._centre.refused))
         if reopened := _reopened_times(old, new):
@@ -55,7 +70,11 @@ class Gaps:
         self._lease.notes = self._lease.notes._replace(centre_expiry=new)
 
     def after_centre_went_back(self) -> None:
-        """The edge cannot send again what has expired there. Nobody knows how much of that the centre has lost."""
+        """Schedule a full check after the centre was restored or replaced, and record what cannot be resent.
+
+        The edge cannot resend the points that have expired there, and nobody knows how many of them the centre has
+        lost.
+        """
         self._lease.check_again([ALL_TIMES])
         self._edge.confirm()
         self._centre.confirm()
@@ -66,13 +85,19 @@ class Gaps:
             self._lease.advance()
 
     def check_everything(self) -> None:
-        """For a repair. The check lists those conflicts again that it still finds."""
+        """Schedule a check of all times, for a repair, and withdraw the recorded losses that this check may fix.
+
+        The check lists those conflicts again that it still finds.
+        """
         self._lease.check_again([ALL_TIMES])
         self._withdraw_too_old([ALL_TIMES])
         self._lease.withdraw_losses(LossCause.VALUES_KEPT, MarkedSpan(self._edge.deleted.latest + 1, GREATEST_TIME))
 
     def _withdraw_too_old(self, checked: Sequence[MarkedSpan]) -> None:
-        """A check sends the points that the centre had refused, if it takes them now, and the edge still has them."""
+        """Withdraw the losses of points that were too old for the centre, where the scheduled check can now send them.
+
+        It can if the centre now accepts these points, and the edge still has them.
+        """
         self._edge.confirm()
         self._centre.confirm()
         first = max(self._edge.deleted.latest, self._centre.refused.latest) + 1

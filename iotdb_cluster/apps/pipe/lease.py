@@ -1,4 +1,4 @@
-"""The steps by which a sender holds its pipe at the edge, and records there what it has done and found."""
+"""Holds a sender's lease on its pipe at the edge, and records the sender's progress and findings there."""
 
 from collections.abc import Callable, Iterable, Sequence
 
@@ -12,15 +12,16 @@ from iotdb_cluster.errors import ChangeRunning, RequestError
 from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted
 
 STEP_S = LEASE_MS / 3_000
-"""The sender renews its lease, and records its progress, at least this often."""
+"""The longest time in seconds between two steps in which the sender renews its lease and records its progress."""
 _FINISHED_MAX = 256
 
 
 class PipeLease:
-    """Others change `finished` and `notes`, and the next `advance` stores both in one entry.
+    """A sender's exclusive right to run a pipe, together with the state that the sender stores at the edge.
 
-    An edge of format 6 stores neither notes nor the newer causes of losses. Then the notes last until the next `open`,
-    and `on_unlisted` is called with each such loss.
+    Other objects change `finished` and `notes`, and the next `advance` stores both in one log entry. An edge of format
+    6 stores neither notes nor the newer causes of losses. The notes then last until the next `open`, and `on_unlisted`
+    is called with each such loss.
     """
 
     def __init__(
@@ -37,7 +38,7 @@ class PipeLease:
         self.finished = Finished()
         self.notes = PipeNotes()
         self.fresh: list[MarkedSpan] = []
-        """The changes that the last take has added, as far as they are not sent."""
+        """The changed time ranges that were most recently taken from the edge's backlog, and are not sent yet."""
         self.unlisted_losses: list[Loss] = []
 
     @property
@@ -46,7 +47,7 @@ class PipeLease:
 
     @property
     def view(self) -> PipeView:
-        """As the edge had it after the last step."""
+        """The state of the pipe as the edge reported it after the last step."""
         assert self._view is not None, "the pipe is open"
         return self._view
 
@@ -119,9 +120,10 @@ class PipeLease:
             self.advance(releases=True)
 
     def check_again(self, spans: Sequence[MarkedSpan]) -> None:
-        """Add to the pipe's checks, which also holds the expiry of these times.
+        """Add time ranges to those that the pipe must compare again, which also holds back their expiry.
 
-        They are entered as finished, and then as not confirmed by the centre. An edge of any release can do that.
+        The ranges are recorded as finished, and then as not confirmed by the centre. An edge of any release supports
+        these two steps.
         """
         if spans and self.finished.checked:
             self.advance()
@@ -139,7 +141,7 @@ class PipeLease:
                 self._on_unlisted(loss)
 
     def withdraw_losses(self, cause: LossCause, times: MarkedSpan) -> None:
-        """Take those losses off the list that lie wholly within these times."""
+        """Withdraw the recorded losses with this cause that lie wholly within the time range."""
         for loss in self.pipe.losses:
             if loss.cause is cause and times.first <= loss.first and loss.last <= times.last:
                 self.finished.withdrawn.append(loss)

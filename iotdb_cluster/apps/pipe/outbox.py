@@ -20,17 +20,20 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import MarkedSpan
 
 _ROWS_MAX_BYTES = 16 * MIB
-"""For the rows of a request before they are packed. Long strings that repeat themselves pack into next to nothing."""
+"""The most bytes that the rows of a request may have before compression.
+
+Long, repetitive strings compress to almost nothing.
+"""
 _REMOVALS_OF_CALL = 500
 
 
 @dataclass(slots=True)
 class Counts:
-    """What a sender has done since its start."""
+    """The numbers of points that a sender has handled since it started."""
 
     points: int = 0
     expired_points: int = 0
-    """These were not stored, because the centre's TTL had passed."""
+    """The number of points that the centre did not store, because they were older than its TTL."""
     deleted_points: int = 0
 
 
@@ -59,7 +62,7 @@ class Outbox:
         self._size_bytes = 0
         self._removals: list[Removal] = []
         self.too_old: dict[str, MarkedSpan] = {}
-        """For each device, the times of the points that the centre's time to live has refused."""
+        """For each device, the time range of the points that the centre has refused because of its TTL."""
 
     def add_rows(self, rows: DeviceRows) -> None:
         rows = self._unexpired(rows)
@@ -124,7 +127,7 @@ class Outbox:
             raise
 
     def _largest_row_text(self, rows: DeviceRows) -> str | None:
-        """Names the largest value of a row that may exceed the centre's limit. None if there is no such row."""
+        """Describe the largest row for an error message, or return None if no row can exceed the centre's limit."""
         lengths = {
             name: np.array([len(value or b"") for value in column.values.tolist()])
             for (name, data_type), column in rows.columns.items()
@@ -162,7 +165,10 @@ class Outbox:
             self.too_old[device] = MarkedSpan(min(first, known.first), max(last, known.last))
 
     def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
-        """Each request has the size that the link allows when it is made."""
+        """Split rows into requests, and yield the rows and the packed bytes of each.
+
+        Each request gets the size that the link allows at the moment when it is made.
+        """
         low = 0
         points = rows.points
         while low < len(rows):

@@ -1,4 +1,4 @@
-"""Fits the requests of a pipe to its link, whose speed is not known and may change."""
+"""Adapts the size and the rate of a pipe's requests to its network link, whose speed is unknown and may change."""
 
 import time
 from collections.abc import Callable
@@ -6,12 +6,15 @@ from math import inf
 from typing import NamedTuple
 
 REQUEST_S = 2.0
-"""A request should occupy the link for so long. Then little is lost when the link fails."""
+"""The number of seconds for which one request should occupy the link.
+
+It is short, so that a failure of the link wastes little.
+"""
 FIRST_POINTS = 20_000
 LEAST_POINTS = 200
 MOST_POINTS = 500_000
 FAST_POINTS = 100_000
-"""A link that carries requests of this size has about a Mbit/s or more."""
+"""The request size in points from which a link counts as fast: about 1 Mbit/s or more."""
 REQUESTS_OF_PIECE = 4
 _FITTING_MAX_POINTS = 4 * MOST_POINTS
 _BYTES_PER_KBIT = 125
@@ -30,7 +33,7 @@ class Pace:
         self._bytes_per_s = inf if max_kbit is None else max_kbit * _BYTES_PER_KBIT
         self._round_trip_s = inf
         self._fitting_points = int(max(LEAST_POINTS, min(FIRST_POINTS, self._bytes_per_s * REQUEST_S)))
-        """How many the link carries in `REQUEST_S`."""
+        """The estimated number of points that the link carries in `REQUEST_S` seconds."""
         self.link_bytes = 0
 
     @property
@@ -39,14 +42,18 @@ class Pace:
 
     @property
     def piece_points(self) -> int:
-        """A piece is compared and finished as a whole, so new changes wait for it.
+        """The number of points that a piece, a time range that is compared and finished as a whole, should have.
 
-        On a fast link it grows beyond a few requests, because the edge decodes whole row groups for each piece.
+        New changes have to wait for the current piece. On a fast link, a piece still grows beyond a few requests,
+        because the edge decodes whole row groups for each piece.
         """
         return REQUESTS_OF_PIECE * self._fitting_points
 
     def is_worth_routing(self, points: int) -> bool:
-        """Finding the leaders of the centre costs round trips, and bytes that a limit on the rate does not count."""
+        """Return True if a write of this many points should go directly to the leaders of the centre's data groups.
+
+        Finding the leaders of the centre costs round trips, and bytes that a limit on the rate does not count.
+        """
         return min(points, self.request_points) >= FAST_POINTS and self._bytes_per_s == inf
 
     def after_call(self, size_bytes: int, begun_s: float) -> None:
@@ -58,7 +65,10 @@ class Pace:
             self.timer.sleep(early_s)
 
     def after_write(self, points: int, begun_s: float) -> None:
-        """Adjust the size of requests. A small write says nothing about larger ones, unless it was slow."""
+        """Adjust the size of requests to the duration of a finished write.
+
+        A small write says nothing about larger ones, unless it was slow.
+        """
         took_s = max(1e-3, self.timer.now_s() - begun_s)
         fitting = points * (REQUEST_S + 2 * self._round_trip_s) / took_s
         if fitting < points or (points >= MOST_POINTS // 2 and fitting < self._fitting_points):
@@ -67,7 +77,7 @@ class Pace:
             self._resize(min(fitting, max(4 * points, self._fitting_points)))
 
     def after_failure(self) -> None:
-        """A link may fail so often that only small requests get through."""
+        """Reduce the size of requests to a quarter. A link may fail so often that only small requests get through."""
         self._resize(self.request_points / 4)
 
     def _resize(self, points: float) -> None:

@@ -1,4 +1,4 @@
-"""Cuts a span of time into pieces with about as many points as the link carries in some seconds."""
+"""Divides a time range into pieces, each with about as many points as the link carries in a few seconds."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -9,19 +9,19 @@ from iotdb_cluster.types.spans import MarkedSpan
 
 _ANY_LENGTH = 1 << 64
 _MOST_CHANGE = 8
-"""One count changes the length of the next by at most this factor, unless it finds no point at all."""
+"""The largest factor by which one count changes the length of the next time range, unless it finds no points."""
 
 
 class Selection(NamedTuple):
-    """The series that matter. `devices` are sorted, or None for all."""
+    """The series that a comparison covers. `devices` is sorted, or None for all devices."""
 
     devices: tuple[str, ...] | None
     includes: Callable[[str, str], bool]
-    """Tells it by device and measurement."""
+    """Takes a device and a measurement, and returns True if that series is selected."""
 
 
 class SpanPiece(NamedTuple):
-    """The first part of a span, with a digest for each selected device that has points then at the edge."""
+    """A time range that is compared as a whole, with the edge's digest of each selected device that has points."""
 
     span: MarkedSpan
     selection: Selection
@@ -33,7 +33,7 @@ class SpanPiece(NamedTuple):
 
 
 class Pieces:
-    """Cuts pieces by counting points at the edge alone, so empty years cost nothing on the link."""
+    """Divides time ranges into pieces by counting points at the edge alone, so empty years cost nothing on the link."""
 
     def __init__(self, edge: PipeClient) -> None:
         self._edge = edge
@@ -41,7 +41,10 @@ class Pieces:
         """The length of the next time range to count. It follows the density of the points that were counted last."""
 
     def first_of(self, span: MarkedSpan, max_points: int, selection: Selection) -> SpanPiece:
-        """The piece with which a span begins. It has more than half of `max_points`, unless it is the whole span."""
+        """Return the first piece of a time range.
+
+        It has more than half of `max_points`, unless it is the whole range.
+        """
         digests = DigestTable()
         points = 0
         start = span.first
@@ -53,7 +56,10 @@ class Pieces:
         return SpanPiece(span._replace(last=start - 1), selection, digests)
 
     def _count_first_part(self, scope: Scope, max_points: int) -> tuple[int, tuple[RangeDigest, ...]]:
-        """Try ever shorter parts until the edge counts one completely. Returns its last time and its digests."""
+        """Count ever shorter first parts of the scope until a count is complete.
+
+        Return that part's last time and digests.
+        """
         gap_last: int | None = None
         while True:
             last = min(scope.last, scope.first + self._length - 1) if gap_last is None else gap_last
@@ -71,7 +77,7 @@ class Pieces:
         return last, digests
 
     def _fitting_length(self, points: int, max_points: int) -> int:
-        """The length that holds three quarters of `max_points`, given the `points` within the present length."""
+        """Estimate the length of time that holds 3/4 of `max_points`, if the current length held `points`."""
         if not points:
             return _ANY_LENGTH
         fitting = self._length * max_points * 3 // (4 * points)

@@ -9,7 +9,7 @@ from iotdb_cluster.types.pipes import Database, PipeRefused, PipeSchema, Scope
 _ADOPT = "start the sender once with --adopt. It adds what the centre lacks, and neither replaces nor removes anything"
 
 _RECENT_DAYS = 7
-"""Only the points of so many days are counted to find out whether clients write to the centre."""
+"""The number of recent days whose points are counted to find out whether clients write to the centre."""
 
 
 def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
@@ -21,7 +21,10 @@ def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
 
 
 def highest_checkpoint(pipe: Pipe, centre: PipeView) -> int:
-    """The numbers of a target only rise. Otherwise an old copy of the edge would take the centre for the older side."""
+    """Return the highest checkpoint number that either side has stored for the target.
+
+    The numbers of a target must only rise. Otherwise, an old copy of the edge would take the centre for the older side.
+    """
     at_edge = pipe.link.checkpoint if pipe.link.target_id == centre.database.id else 0
     return at_edge if centre.incoming is None else max(at_edge, centre.incoming.checkpoint)
 
@@ -32,7 +35,10 @@ def _is_new(pipe: Pipe) -> bool:
 
 
 def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool) -> Resync:
-    """Raises `PipeRefused` if the centre's points may stem from elsewhere, unless the user has allowed that."""
+    """Decide from the records of both sides how much the sender must compare again.
+
+    Raises `PipeRefused` if the centre's points may come from another source, unless `may_adopt` allows that.
+    """
     if may_adopt:
         return Resync.ADOPT
     record = centre.incoming

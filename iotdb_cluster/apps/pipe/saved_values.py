@@ -22,13 +22,15 @@ from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, Measurement
 
 LABELS_FILE = "_labels"
-"""It has SQL statements. `import` passes over a file with such a name."""
+"""The name of the file with the saved labels, written as SQL statements. `import` skips a file with this name."""
 
 _BUFFER_MAX_BYTES = 16 * MIB
 
 
 class SavedValues:
-    """A directory of Parquet files that `import` reads, with the paths of the centre.
+    """Saves the centre's values before they are overwritten, in a directory of Parquet files that `import` can read.
+
+    The files use the paths of the centre.
 
     Parquet keeps each bit of a value, but a file is readable only when it is complete. So each `flush` adds a file.
     The files of earlier runs stay.
@@ -43,7 +45,7 @@ class SavedValues:
         self._statements: dict[str, None] = {}
         self.point_count = 0
         self.series_count = 0
-        """The series whose labels were saved."""
+        """The number of series whose labels were saved."""
 
     def check_directory(self) -> None:
         """Create the directory. Raises `PipeRefused` if that fails, or if `import` would meet other files there."""
@@ -65,7 +67,10 @@ class SavedValues:
         self._statements[f"ALTER TIMESERIES {path} UPSERT {' '.join(_clauses_of(series))};\n"] = None
 
     def flush(self) -> None:
-        """Make all that was added durable. Raises `PipeRefused` otherwise, so that nothing is replaced."""
+        """Write everything that was added durably to disk.
+
+        If that fails, raise `PipeRefused`, so that no value is replaced.
+        """
         with self._refusing():
             if self._rows:
                 self._write_rows()
@@ -92,7 +97,7 @@ class SavedValues:
         self._statements = {}
 
     def _table_of(self, rows: DeviceRows) -> pa.Table:
-        """The table has the layout of an export with ALIGN BY DEVICE."""
+        """Convert rows to an Arrow table with the layout of an export with ALIGN BY DEVICE."""
         devices = [path_text(self._centre.database.path + device) for device in rows.devices]
         columns = {
             "Time": times_to_arrow(rows.times, self._centre.precision),
@@ -115,7 +120,7 @@ class SavedValues:
 
 
 def _hidden(path: Path) -> Path:
-    """The name of a file until it is complete."""
+    """Return the temporary, hidden name that a file has until it is complete."""
     return path.with_name(f".{path.name}")
 
 

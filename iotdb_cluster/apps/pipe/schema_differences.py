@@ -28,11 +28,17 @@ class DeviceDifference:
     missing: Measurements
     other_labels: tuple[tuple[Measurement, Measurement], ...]
     unfit: tuple[tuple[Measurement, Measurement], ...]
-    """Series with other labels, and with another type. Each pair has the series of the edge, and that of the centre."""
+    """The series with different labels, and those with different types.
+
+    Each pair is (series at the edge, series at the centre).
+    """
 
 
 def device_differences(edge: PipeSchema, centre: PipeSchema) -> dict[str, DeviceDifference]:
-    """For each device of the edge. It is computed once for similar devices."""
+    """Return how the series of each device of the edge differ at the centre.
+
+    Devices with the same series share one result.
+    """
     known: dict[tuple[int, int], DeviceDifference] = {}
     differences: dict[str, DeviceDifference] = {}
     for device, at_edge in edge.devices.items():
@@ -56,7 +62,10 @@ def _difference(edge: Measurements, centre: Measurements) -> DeviceDifference:
 
 
 def _fits(mine: Measurement, theirs: Measurement) -> bool:
-    """Not even a wider number fits. Its bits would differ, so the checksums of the sides could never agree."""
+    """Return True if two series have the same type, or both have string types.
+
+    Not even a wider numeric type fits. Its bits would differ, so the checksums of the sides could never agree.
+    """
     return mine.sql_type is theirs.sql_type or {mine.sql_type, theirs.sql_type} <= STRING_TYPES
 
 
@@ -79,7 +88,7 @@ def _is_label(key: str) -> bool:
 
 
 def tag_key_conflicts(target: str, edge: PipeSchema, centre: PipeSchema) -> list[KeyConflict]:
-    """The measurements whose devices would get other tags in the centre's database `target`."""
+    """Return the conflicts of tag keys that would give the edge's devices other tags in the database `target`."""
     return key_conflicts(
         [(target + path, keys) for path, keys in edge.tag_keys],
         [(target + path, keys) for path, keys in centre.tag_keys],

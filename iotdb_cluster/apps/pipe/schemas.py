@@ -21,25 +21,37 @@ from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
 POLL_S = 60.0
-"""No version tells of changed tags, attributes and aliases. So the whole schema is compared this often."""
+"""The shortest interval in seconds between comparisons of the whole schema.
+
+No version number shows changed tags, attributes and aliases.
+"""
 _POLL_SHARE = 0.02
-"""With very many series, it is compared so seldom that this takes at most such a share of the time."""
+"""The largest share of its time that the sender spends on polling the schema.
+
+With very many series, it polls less often.
+"""
 
 ASK_AGAIN_S = 600.0
-"""A centre that could not widen a series may be able to later: after an upgrade, or when a point is gone."""
+"""The seconds after which the sender repeats a schema change that the centre has declined.
+
+A centre that could not widen a series may be able to later: after an upgrade, or when a point is gone.
+"""
 
 _DEVICES_OF_CALL = 2_000
 _MEASUREMENTS_OF_CALL = 4_000
 _PASSES = 3
-"""An alias that moves from one series to another is removed in one pass, and set in the next."""
+"""The most rounds of schema changes in one update.
+
+An alias that moves between series is removed in one round, and set in the next.
+"""
 
 Carried = Mapping[str, frozenset[ColumnKey]]
-"""For each device of the edge, the series that the centre has, too, with a type that holds the same values."""
+"""The replicated series of each device: those that the centre has, too, with a type that holds the same values."""
 
 
 @dataclass(slots=True)
 class SchemaCopy:
-    """Keeps the schema of the centre like that of the edge."""
+    """Keeps the schema of the centre in step with the schema of the edge."""
 
     _edge: PipeClient
     _centre: PipeClient
@@ -48,20 +60,23 @@ class SchemaCopy:
     carried: Carried = field(default_factory=dict)
     left_out: list[LeftOutSeries] = field(default_factory=list)
     foreign_devices: tuple[str, ...] = ()
-    """The devices that have a series at the centre that is not carried."""
+    """The devices that have a series at the centre which the pipe does not replicate."""
     _at_edge: PipeSchema = field(default_factory=PipeSchema)
     _at_centre: PipeSchema | None = None
     _version: int | None = None
     _poll_at_s: float = 0.0
     _declined: set[tuple[str, Measurement]] = field(default_factory=set)
-    """What the centre has not done when it was asked. It is asked again after a change of its schema, or later."""
+    """The changes of series that the centre has declined.
+
+    They are requested again when its schema changes, or after a while.
+    """
     _ask_again_at_s: float = 0.0
 
     def is_carried(self, device: str, name: str) -> bool:
         return any((name, data_type) in self.carried.get(device, ()) for data_type in DataType)
 
     def series_at_centre(self) -> list[SeriesKey]:
-        """As of the last `refresh`."""
+        """Return the series that the centre had at the last `refresh`."""
         devices = {} if self._at_centre is None else self._at_centre.devices
         return [(device, series.name) for device, measurements in devices.items() for series in measurements]
 
@@ -70,7 +85,10 @@ class SchemaCopy:
         self._version = None
 
     def refresh(self, fencing_token: bytes) -> None:
-        """Afterwards, `carried` or `left_out` has each series that the edge had before the call."""
+        """Copy the edge's schema changes to the centre.
+
+        Afterwards, each series that the edge had before the call is in `carried` or `left_out`.
+        """
         now_s = self._edge.pace.timer.now_s
         version = self._edge.version()
         begun_s = now_s()
@@ -119,7 +137,10 @@ class SchemaCopy:
         self.foreign_devices = tuple(sorted(foreign))
 
     def _checked_centre_schema(self, expected: PipeSchema) -> PipeSchema:
-        """Raises `PipeRefused` if a path means other tags at the centre. Nobody could separate the points again."""
+        """Fetch the centre's schema, and raise `PipeRefused` if a path has other tag keys there than at the edge.
+
+        Points with the wrong tags could never be separated again.
+        """
         centre = self._centre.schema(expected)
         if conflicts := tag_key_conflicts(self._centre.database.path, self._at_edge, centre):
             raise PipeRefused(
@@ -177,7 +198,7 @@ def _calls_of(wanted: PipeSchema) -> Iterator[PipeSchema]:
 
 
 def _merged(centre: PipeSchema, wanted: PipeSchema) -> PipeSchema:
-    """The schema of the centre if it has done all that it was asked."""
+    """Return the schema that the centre will have once it has made all the `wanted` changes."""
     devices = dict(centre.devices)
     for device, new in wanted.devices.items():
         if device in devices:

@@ -1,4 +1,4 @@
-"""Runs a pipe: takes the changed times of the edge, has them copied, and tells both sides how far it has come.
+"""Runs a pipe: takes the changed time ranges from the edge, has them copied, and reports the progress to both sides.
 
 The sender keeps nothing that it needs after a restart. After any error, it starts anew from what the two clusters know.
 """
@@ -40,7 +40,10 @@ from iotdb_cluster.types.status.jobs import safe_text
 log = structlog.get_logger()
 
 CHECKPOINT_S = 60.0
-"""The centre may serve hundreds of pipes, so each one enters its meta log only this often."""
+"""The interval between checkpoints, in seconds.
+
+Each is an entry in the meta log of the centre, which may serve hundreds of pipes.
+"""
 FIRST_PAUSE_S = 0.5
 LONGEST_PAUSE_S = 10.0
 PROGRESS_S = 10.0
@@ -105,16 +108,19 @@ class PipeSender:
 
     @property
     def pipe(self) -> Pipe:
-        """As the edge had it after the last step."""
+        """The state of the pipe as the edge reported it after the last step."""
         return self._lease.pipe
 
     @property
     def losses(self) -> list[Loss]:
-        """Those that the edge lists, and those of this run that an edge of format 6 cannot list."""
+        """The losses that the edge lists, and those of this run that an edge of format 6 cannot list."""
         return [*self.pipe.losses, *self._lease.unlisted_losses]
 
     def run(self) -> None:
-        """Raises `PipeRefused`. With `once`, it also raises errors that do not pass by themselves."""
+        """Replicate until stopped, or with `once` until the pending work is done, and start anew after errors.
+
+        Raises `PipeRefused`. With `once`, it also raises errors that are not transient.
+        """
         pause_s = FIRST_PAUSE_S
         while True:
             try:
@@ -133,9 +139,9 @@ class PipeSender:
             pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
 
     def end(self, reason: str | None) -> bool:
-        """Release the lease, and tell both sides why the sender ends. None means that its work is done.
+        """Release the lease, and tell both sides why the sender ends. A `reason` of None means that its work is done.
 
-        True if the edge has taken the lease back, and so still has the pipe.
+        Returns True if the edge has taken the lease back, which shows that it still has the pipe.
         """
         if not self._lease.was_opened:
             return False
@@ -196,7 +202,10 @@ class PipeSender:
         self._gaps.follow_centre_expiry()
 
     def _checkpoint(self, expected: IncomingPipe | None, resync: Resync) -> None:
-        """Store the next number at the centre, and then at the edge. A side that goes back in time loses it."""
+        """Store the next checkpoint number at the centre, and then at the edge.
+
+        A side that is rolled back loses the number, which reveals the rollback.
+        """
         pipe = self.pipe
         into_edge = self._lease.view.incoming
         record = IncomingPipe(
@@ -237,7 +246,10 @@ class PipeSender:
     # -- one interval --------------------------------------------------------------------------------------------------
 
     def _round(self) -> bool:
-        """Take the changes, and work until the next ones are due. False if a sender with `once` is done."""
+        """Take the edge's changes, and work until the next ones are due.
+
+        Return False if a sender with `once` is done.
+        """
         interval_s = self._options.interval_ms / 1_000
         ends_at_s = self._timer.now_s() + (STEP_S if self.once else interval_s)
         if not (self.once and self._has_taken):
@@ -260,7 +272,10 @@ class PipeSender:
         return True
 
     def _narrow_dropped_series(self) -> None:
-        """It is entered before any row is sent, because the rows of a new series may belong to a later drop."""
+        """Record at the edge in which time ranges the centre has no points of the series that were just dropped.
+
+        This happens before any row is sent, because the rows of a new series may belong to a later drop.
+        """
         if self._options.carries_deletes and (
             free := self._copier.times_without_dropped_series(self.pipe.deletes or ())
         ):
@@ -268,7 +283,10 @@ class PipeSender:
             self._lease.advance()
 
     def _work_until(self, ends_at_s: float) -> bool:
-        """True if nothing is left. Each round also does some of the backlog, however many fresh changes there are."""
+        """Carry out tasks until the deadline, and return True if none is left.
+
+        Each call also does some of the backlog, however many fresh changes there are.
+        """
         has_done_backlog = False
         while True:
             self._end_sweep_if_done()
@@ -357,9 +375,11 @@ class PipeSender:
             job.report_if_due()
 
     def _reachable_jobs(self) -> list[JobReporter]:
-        """A report over a dead link would hold the sender up. The centre notices the silence.
+        """Update the counts of the job reporters, and return those that may report now.
 
-        Before its first checkpoint, a sender may be a second source, whose report would replace that of the first.
+        The centre's reporter is left out while its link is down, because a report would hold the sender up. The centre
+        notices the silence. It is also left out before the first checkpoint, when this sender may be a second source,
+        whose report would replace that of the first.
         """
         delivered_ms = self.pipe.delivered_ms
         for job in self._jobs:

@@ -1,4 +1,4 @@
-"""Chooses the times that a running pipe compares by itself each day."""
+"""Chooses the time ranges that a running pipe compares each day, even if nothing has changed."""
 
 from iotdb_cluster.apps.pipe.agenda import Outcome
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, Sweep
@@ -8,11 +8,17 @@ from iotdb_cluster.types.spans import MarkedSpan
 EVERY_MS = 86_400_000
 RECENT_MS = 2 * EVERY_MS
 OLDER_POINTS = 20_000_000
-"""A sweep compares at least so many of the older points, and twice as many as it has found in the recent times."""
+"""The least number of older points that a daily sweep compares.
+
+It also compares at least twice as many older points as recent ones.
+"""
 
 
 class DailySweep:
-    """All recent times, and then a part of the older ones. The next sweep continues where this one has ended."""
+    """One daily comparison of both sides: all recent data, and then a part of the older data.
+
+    The next sweep continues in the older data where this one has ended.
+    """
 
     def __init__(self, pipe: Pipe, now_ms: int, precision: Precision) -> None:
         self._now_ms = now_ms
@@ -20,11 +26,11 @@ class DailySweep:
         self._older = MarkedSpan(pipe.sweep.next_time, self._border - 1)
         self._points_left = 0
         self.span: MarkedSpan | None = MarkedSpan(self._border, GREATEST_TIME)
-        """What is to be compared next. None at the end."""
+        """The time range to compare next, or None when the sweep is finished."""
 
     @staticmethod
     def is_due(pipe: Pipe, now_ms: int) -> bool:
-        """It is also due if the clocks were set back."""
+        """Return True if a day has passed since the last sweep, or the clock was set back by a day or more."""
         return abs(now_ms - (pipe.sweep.ended_at_ms or pipe.created_ms)) >= EVERY_MS
 
     @property

@@ -41,7 +41,7 @@ class Mismatch(Enum):
 
     MISSING = auto()
     CONFLICT = auto()
-    """Both sides have a value or a label, and these differ."""
+    """Both sides have a value or a label, but not the same one."""
     OTHER_TYPE = auto()
     SURPLUS = auto()
 
@@ -66,13 +66,16 @@ class Verdict:
     points: int = 0
     """How many points of the edge were compared."""
     skipped_points: int = 0
-    """The other points of the edge. They are older than the centre's time to live."""
+    """The number of the edge's points that were not compared, because they are older than the centre's TTL."""
     expired_until: str | None = None
-    """Up to this time, points may have expired at the edge. So it is no difference if only the centre has them."""
+    """The time up to which points may have expired at the edge.
+
+    Older points that only the centre has count as no difference.
+    """
     mismatches: set[Mismatch] = field(default_factory=set)
     """The kinds of the differences."""
     differences: list[str] = field(default_factory=list)
-    """A sentence for each series whose schema differs, and for each device whose points do."""
+    """A sentence for each difference of the schemas, and for each device whose points differ."""
 
 
 class Verification:
@@ -91,9 +94,9 @@ class Verification:
         self._show = show
         self._verdict = Verdict()
         self._incomparable: set[SeriesKey] = set()
-        """The series that have two types, or that only the centre has."""
+        """The series that have different types on the two sides, or that only the centre has."""
         self._refused = ExpiredTimes()
-        """The times that the centre refused when the comparison began."""
+        """The times that the centre refused as expired when the comparison began."""
 
     def run(self) -> Verdict:
         for side in (self._edge, self._centre):
@@ -120,7 +123,7 @@ class Verification:
         return verdict
 
     def _compare_schemas(self) -> dict[str, Mismatch]:
-        """A sentence for each difference, and its kind."""
+        """Compare the schemas of both sides. Return the kind of each difference, keyed by its description."""
         edge = self._edge.schema(PipeSchema())
         centre = self._centre.schema(edge)
         differences = device_differences(edge, centre)
@@ -194,7 +197,10 @@ class Verification:
             yield piece
 
     def _wait_for_sender(self) -> bool:
-        """True once a running sender has delivered all that the edge has now."""
+        """Wait until a running sender has delivered all that the edge has now.
+
+        Return False if there is no sender, or on timeout.
+        """
         timer = self._edge.pace.timer
         view = self._edge.view(self._name)
         since_ms = view.now_ms
@@ -221,6 +227,6 @@ class Verification:
 
 
 def _divided_by(refused: ExpiredTimes) -> list[MarkedSpan]:
-    """All times, in spans of which the centre refuses either all or none for each device."""
+    """Split all time at the centre's TTL cutoffs, so that a device's span is either wholly refused or accepted."""
     ends = sorted({*refused.rules.values(), GREATEST_TIME} - {LEAST_TIME})
     return [MarkedSpan(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]

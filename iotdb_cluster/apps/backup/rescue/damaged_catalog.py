@@ -1,4 +1,13 @@
-"""Mends the list of a store's data files. Each intact part of the catalog stays, and footers replace the rest."""
+"""Rebuilds the list of a damaged store's data files from the intact parts of its catalog and from file footers.
+
+The catalog consists of a *root*, the file `manifest`, and of *pages* that list the data files. Any of these may be
+damaged or missing, and the root may be older than the files if the directory was copied while its node ran. Each intact
+part is kept, and the footers of the data files replace the rest.
+
+A footer does not say which deletions affect its file. The catalog says that in the file's `clean` number: only
+deletions with higher numbers affect the file. In case of doubt, the rescue keeps the points, and tells the user that
+deleted values may return.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -30,26 +39,29 @@ from iotdb_cluster.types.precision import Precision
 
 
 class RootState(Enum):
-    """What the file `manifest` is worth."""
+    """The condition of a store's file `manifest`, which is the root of its catalog."""
 
     INTACT = auto()
-    """It describes the files. The log may still begin later."""
+    """The manifest describes the data files. There may still be a gap between it and the beginning of the log."""
     OUTDATED = auto()
-    """Data files were written after it."""
+    """Data files were written after the manifest."""
     LOST = auto()
 
 
 class MendedCatalog(NamedTuple):
-    """`manifest` has all usable files, and covers the last entry of which they show a trace."""
+    """The rebuilt catalog of a damaged store.
+
+    `manifest` lists all usable files, and covers the last log entry of which they show a trace.
+    """
 
     manifest: Manifest
     root: RootState
     schema: SchemaTree | None = None
-    """The schema of an intact root, unless its file is damaged."""
+    """The schema that an intact manifest names. None if the manifest is not intact, or the schema file is damaged."""
 
 
 class CatalogRescue:
-    """Reads the directory of a store, and changes nothing in it."""
+    """Rebuilds the catalog of a damaged store in memory. It changes nothing in the store's directory."""
 
     def __init__(self, disk: RealDisk, directory: str, precision: Precision, findings: RescueFindings) -> None:
         self._disk = disk
@@ -59,7 +71,11 @@ class CatalogRescue:
         self._present = set(data_files_in(disk, directory))
 
     def run(self, dropped: EntryId, installs: Mapping[int, EntryId]) -> MendedCatalog:
-        """The log has dropped the entries up to `dropped`. `installs` has its install entries, by their moves."""
+        """Rebuild the catalog, and report the damage that is found.
+
+        The log has dropped the entries up to `dropped`. `installs` has the log's install entries, by the number of
+        their move.
+        """
         try:
             manifest, lost_pages = self._salvaged(dropped)
         except Corruption as damage:
@@ -91,7 +107,11 @@ class CatalogRescue:
         return MendedCatalog(_with_newer(manifest, newer_files), RootState.OUTDATED)
 
     def _salvaged(self, dropped: EntryId) -> tuple[Manifest, list[LostPage]]:
-        """Raises `Corruption`. A damaged log may no longer show that there was a manifest, but data files do."""
+        """Return what can be read of the manifest, and its lost pages.
+
+        Raises `Corruption` if the manifest is unreadable, or is missing although it must have existed. A damaged log
+        may no longer show that there was one, but data files do.
+        """
         salvaged = salvage_manifest(self._disk, self._directory)
         if salvaged is None and (self._present or last_dropped(dropped)):
             raise Corruption(f"{self._directory}/{MANIFEST_FILE}", 0, "the file is missing")
@@ -102,7 +122,10 @@ class CatalogRescue:
         return MendedCatalog(manifest_of(found, _last_covered(found)), RootState.LOST)
 
     def _without_merged(self, manifest: Manifest, newer: Sequence[DataFile]) -> Manifest:
-        """A missing file is no proof of a loss if a newer file has some of its times."""
+        """Remove from the manifest each missing file that a newer file overlaps in time.
+
+        Such a file may have been compacted into the newer one, so its absence proves no loss.
+        """
 
         def is_merged(file: DataFile) -> bool:
             return file.directory_path not in self._present and any(_overlap(file, other) for other in newer)
@@ -112,7 +135,7 @@ class CatalogRescue:
     def _completed(
         self, manifest: Manifest, schema: SchemaTree | None, lost_pages: Sequence[LostPage], unnamed: set[str]
     ) -> Manifest:
-        """Leave out the damaged files, and add those of `unnamed` that belong to the lost pages."""
+        """Return the manifest without its damaged files, plus the files in `unnamed` that lost pages had listed."""
         manifest = without_files(manifest, set(self._lost_files(manifest)))
         if schema is None:
             return manifest
@@ -187,7 +210,9 @@ def _last_covered(files: Iterable[FoundFile]) -> EntryId:
 
 
 def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
-    """Add files that were written after all deletions of a root. Its slots, generations and expiries no longer count.
+    """Add files that were written after the manifest and all its deletions.
+
+    The manifest's slots, database generations and expiry times are discarded, because they are out of date.
 
     As in `manifest_of`, each file gets a `clean` of its own, so that a deletion can affect all files up to any one.
     """
@@ -205,7 +230,10 @@ def _with_newer(manifest: Manifest, newer: Sequence[FoundFile]) -> Manifest:
 
 
 def _with_found(manifest: Manifest, added: Sequence[FoundFile]) -> Manifest:
-    """Add files under the versions of their footers. Those that have moved here become older than all others."""
+    """Add files to a manifest under the versions in their footers.
+
+    Files that have moved here become older than all others.
+    """
     files = [*manifest.files, *(found.file for found in added if found.is_own)]
     oldest = min([1, *(file.version for file in files)])
     moved = sorted((found for found in added if not found.is_own), key=lambda found: found.order)
@@ -218,7 +246,7 @@ def _with_found(manifest: Manifest, added: Sequence[FoundFile]) -> Manifest:
 
 
 def _with_files(manifest: Manifest, files: Iterable[DataFile]) -> Manifest:
-    """The manifest with these files instead of its own."""
+    """Return the manifest with these files instead of its own."""
     known = {database.path: database for database in manifest.databases}
     by_database: dict[str, list[DataFile]] = {path: [] for path in known}
     for file in sorted(files, key=OLDEST_FIRST):

@@ -32,7 +32,7 @@ _NAMED_SERIES = 10
 
 
 class GroupRescue:
-    """Mends a copy of the store until it opens, and then applies all entries that are left."""
+    """Rescues a data group from a damaged replica, by repairing a copy of its store and replaying the log."""
 
     def __init__(
         self, source: NodeDirectory, group: GroupId, meta: RescuedMeta, scratch: RealDisk, findings: RescueFindings
@@ -137,7 +137,10 @@ class GroupRescue:
             )
 
     def _unverified_schema(self) -> SchemaTree:
-        """The newest schema file, whose checksum was in the manifest. It is empty if none can be read."""
+        """Read the newest schema file without its checksum, which was in the manifest.
+
+        Return an empty schema if that fails.
+        """
         numbers = [name.removeprefix(SCHEMA_PREFIX) for name in self._source.disk.list_directory(self._original)]
         newest = max((int(number) for number in numbers if number.isdecimal()), default=None)
         if newest is not None:
@@ -197,7 +200,11 @@ class GroupRescue:
             )
 
     def _moment_after(self, entries: Sequence[Entry]) -> str | None:
-        """Entries have no time of day. But most points are written at about the time that they name."""
+        """Describe when the last write among these entries happened, or return None if they have no write.
+
+        Log entries have no time of day. But most points are written at about their own timestamp, so the text names
+        that.
+        """
         for time in written_times(reversed(entries)):
             return f"the write of the timestamp {timestamp_text(time, self._meta.state.precision)}"
         return None
@@ -210,7 +217,7 @@ class GroupRescue:
         return f"the last flush in the files, which reaches the timestamp {time}"
 
     def _databases(self, manifest: Manifest) -> str:
-        """The databases of the group, including those of which nothing is left."""
+        """Return the names of the group's databases for a message, including those of which nothing is left."""
         state = self._meta.state
         assert state.table is not None, "the cluster is bootstrapped"
         paths = {database.path for database in manifest.databases}

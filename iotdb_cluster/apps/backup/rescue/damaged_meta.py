@@ -29,7 +29,10 @@ _RESTORED_KINDS = (
     EntryKind.BACKUP,
     EntryKind.CONTINUOUS_QUERY,
 )
-"""After a gap, only these entries are applied. The others build on nodes and slots, which a restore does not need."""
+"""The kinds of meta log entries that are still applied after a gap in the log.
+
+The other kinds depend on nodes and slots, which a restore does not need.
+"""
 
 _CONTENT = "users, privileges, TTLs, continuous queries, tag keys and empty databases"
 
@@ -38,11 +41,11 @@ class RescuedMeta(NamedTuple):
     state: MetaState
     is_whole: bool = True
     has_first_table: bool = True
-    """False if the bootstrap is made up, so that the first slots of the groups are unknown."""
+    """False if the first partition table is lost and was made up, so that the groups' initial slots are unknown."""
 
 
 def rescue_meta(directory: NodeDirectory, findings: RescueFindings) -> RescuedMeta:
-    """Apply the entries that are left to the snapshot, or to an empty cluster if that is lost, too."""
+    """Rebuild the meta state from the snapshot, or from an empty cluster, and the log entries that are left."""
     log = directory.salvaged[META_GROUP]
     image = None
     try:
@@ -74,7 +77,10 @@ def rescue_meta(directory: NodeDirectory, findings: RescueFindings) -> RescuedMe
 
 
 def _empty_cluster(directory: NodeDirectory, findings: RescueFindings) -> MetaState:
-    """A cluster with a node for each data group of the directory. A backup needs one, but no restore uses its nodes."""
+    """Make up a cluster with one node for each data group of the directory.
+
+    A backup needs a cluster, but no restore uses its nodes.
+    """
     nodes = [Node("unknown", 1, NodeId(group), 1) for group in directory.salvaged if group != META_GROUP]
     if not nodes:
         raise CommandRefused(f"{directory.disk.root} has no data file, and no write is left in its log")
@@ -85,7 +91,7 @@ def _empty_cluster(directory: NodeDirectory, findings: RescueFindings) -> MetaSt
 
 
 def _precision(directory: NodeDirectory, findings: RescueFindings) -> Precision:
-    """The unit of time, which each data file names. Without one, it is the coarsest that suits the logged writes."""
+    """Return the timestamp precision that a data file names, or else the coarsest one that fits the logged writes."""
     logs = {group: log for group, log in directory.salvaged.items() if group != META_GROUP}
     for store in map(store_directory, map(NodeId, logs)):
         for path in data_files_in(directory.disk, store):

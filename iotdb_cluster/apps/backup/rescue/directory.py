@@ -22,20 +22,23 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 class NodeDirectory:
     disk: RealDisk
     identity: Identity | None
-    """None if it is damaged."""
+    """The identity of the node, or None if its file is damaged."""
     whole_logs: Mapping[GroupId, RecoveredGroup]
-    """The replicas of the node. It is empty if the log is damaged."""
+    """The complete log of each replica of the node. It is empty if the node's log is damaged."""
     salvaged: Mapping[GroupId, SalvagedLog]
-    """What the log has of each replica, whether it is damaged or not."""
+    """What can be read of each replica's log, whether it is damaged or not."""
 
     @property
     def node(self) -> NodeId:
-        """0 if the identifier is lost. A backup only uses it to ask the same replica again."""
+        """The id of the node, or 0 if its identity is lost. A backup only uses it to ask the same replica again."""
         return NodeId(0) if self.identity is None else self.identity.identifier
 
 
 def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
-    """Raises `CommandRefused`, or `StartRefused` if this release cannot open the directory."""
+    """Read the identity and the logs in a stopped node's directory, and report damage to `findings`.
+
+    Raises `CommandRefused`, or `StartRefused` if this release cannot open the directory.
+    """
     disk = RealDisk(path, read_only=True)
     if is_in_use(path / LOCK_FILE):
         raise CommandRefused(f"{path}: the node runs. Stop it, or make the backup without --from-dir")
@@ -61,7 +64,7 @@ def _stored_groups(disk: RealDisk) -> list[GroupId]:
 
 
 def _whole_logs(disk: RealDisk, identity: Identity | None) -> dict[GroupId, RecoveredGroup]:
-    """Read the log with the checks of a start."""
+    """Read the log of each replica, with the same checks as a starting node. Raises `Corruption`."""
     logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
     if not logs and _stored_groups(disk):
         raise Corruption("raft", 0, "there is data, but no log")

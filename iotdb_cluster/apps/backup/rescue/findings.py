@@ -13,7 +13,10 @@ from iotdb_cluster.types.precision import Precision
 
 
 class RescueFindings:
-    """Damage and progress are shown at once. Losses are kept for the end, where nobody overlooks them."""
+    """Collects what a rescue of damaged directories tells its user.
+
+    Damage and progress are shown at once. Losses are kept for the end, where nobody overlooks them.
+    """
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self.say = say
@@ -38,7 +41,7 @@ class RescueFindings:
 
 
 def rows_of_file(file: DataFile, precision: Precision) -> str:
-    """What a database lacks without one of its files."""
+    """Describe for the user which rows a database lacks without this file."""
     first, last = (timestamp_text(time, precision) for time in (file.min_time, file.max_time))
     return (
         f"{counted(file.rows, 'row')} of {file.database} from {first} to {last}{_series_of(file)}. "
@@ -47,7 +50,10 @@ def rows_of_file(file: DataFile, precision: Precision) -> str:
 
 
 def _series_of(file: DataFile) -> str:
-    """A tile has weeks of only some series. Its times alone would suggest a far greater loss."""
+    """Describe the series in a tile (a file of few series over a long time), or return "" for another file.
+
+    The time range of a tile alone would suggest a far greater loss.
+    """
     series = file.series
     if series is None or not file.is_tile:
         return ""

@@ -1,4 +1,4 @@
-"""Makes a schema anew from the footers of data files, which name devices, measurements and types."""
+"""Rebuilds a schema from the footers of data files, which name devices, measurements and types."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -80,7 +80,10 @@ def is_hidden(opened: OpenedFiles, source: Indexed, deletions: DeletionList, dev
 
 
 def _with_both_types(series: Measurement, older: DataType) -> Measurement | None:
-    """A widened series, if one can have both types. A compaction may have converted only its older files."""
+    """Return the series as widened between its own type and `older`, or None if neither widens to the other.
+
+    Both directions count, because a compaction may have converted only its older files.
+    """
     if can_widen(older, series.data_type):
         return widened_to(replace(series, data_type=older), series.data_type)
     return widened_to(series, older) if can_widen(series.data_type, older) else None

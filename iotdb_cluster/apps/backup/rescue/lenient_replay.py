@@ -57,7 +57,10 @@ _POINTS_AT_ONCE = 65_536
 
 
 class LenientReplay:
-    """`entries` are all that will be applied. A database of an unknown generation has `OLD_GENERATION`."""
+    """Applies log entries to a store that has missed earlier ones, creating the databases and series they need.
+
+    `entries` has all entries that will be applied. A database of an unknown generation has `OLD_GENERATION`.
+    """
 
     def __init__(self, copy: ScratchStore, entries: Sequence[Entry], state: MetaState) -> None:
         self._copy = copy
@@ -65,7 +68,7 @@ class LenientReplay:
         self._entries = entries
         self._state = state
         self.guessed_series: list[str] = []
-        """The series whose type follows only from texts."""
+        """The series whose type had to be guessed from values that were logged as text."""
         self.replaced_series: list[str] = []
         """The series that a lost entry had deleted, as later writes of another type show."""
         self.refusals: list[str] = []
@@ -149,7 +152,7 @@ class LenientReplay:
         self._run(row)
 
     def _write_block(self, block: Block) -> None:
-        """Write a block database by database, so that a refused row costs no other."""
+        """Write a block one database at a time, so that a refusal in one database does not lose the rows of another."""
         if not self._store.schema.has_series(BlockPlan(ROOT, block)):
             for device, column in filled_columns(block):
                 if column.data_type is not None:
@@ -164,7 +167,10 @@ class LenientReplay:
                 self.refusals.append(refusal.message)
 
     def _provide_series(self, device: str, measurement: Measurement) -> None:
-        """Create a missing series. One of another type is widened, or gives way to the type of the last write."""
+        """Make sure that a series exists for a write. An existing one of another type may be widened, or replaced.
+
+        The type of the last logged write to the series decides.
+        """
         path = series_path(device, measurement.name)
         known = self._store.schema.find(path)
         if known is not None:
@@ -181,7 +187,7 @@ class LenientReplay:
         self._create_series(device, measurement)
 
     def _widen(self, path: str, data_type: DataType) -> bool:
-        """Repeat a widening that may be lost. False if the node cannot have done it."""
+        """Widen the type of a series, as a lost entry may have done. Return False if the node cannot have done so."""
         known = self._store.schema.find(path)
         if known is None or not can_widen(known.logical_type or known.data_type, data_type):
             return False
@@ -199,7 +205,10 @@ class LenientReplay:
         return False
 
     def _in_wider_types(self, block: Block) -> Block:
-        """The schema may be from after a widening that the log has later. A block that this would round stays."""
+        """Convert a block's values to the wider types that their series already have, unless that would round one.
+
+        The schema may come from after a widening that the log has later.
+        """
         of_device: dict[str, WideKeys] = {}
         for device, column in filled_columns(block):
             known = self._store.schema.find(series_path(device, column.name))
@@ -225,13 +234,19 @@ class LenientReplay:
         self._run(CreateSeriesPlan(self._database_of(device), (device,), (measurement,), is_copy=True))
 
     def _database_of(self, path: str) -> str:
-        """The database of a device or series. If nothing names one, it is the first level below the root."""
+        """Return the database of a device or series, and create it if it is missing.
+
+        The default is the first level below the root.
+        """
         database = self._copy.slots.owner(path) or self._state.claimed_database_of(path) or ".".join(nodes_of(path)[:2])
         self._create_database(database)
         return database
 
     def _create_database(self, path: str) -> None:
-        """Create a missing database. If the meta group has it, those above or below it had been dropped."""
+        """Create a database if it is missing.
+
+        If the meta group knows it, the databases above or below it are removed as dropped.
+        """
         if self._store.schema.has_database(path):
             return
         if path in self._state.databases:

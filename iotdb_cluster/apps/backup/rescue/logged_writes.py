@@ -1,4 +1,4 @@
-"""What the writes in a log say about their series and times, when no schema does."""
+"""Infers the types of series and the times of writes from the entries of a log, for when the schema is lost."""
 
 from collections.abc import Iterable, Iterator
 from itertools import compress
@@ -23,18 +23,18 @@ SeriesKey = tuple[str | None, str | None]
 
 
 def plan_in(entry: Entry) -> Change:
-    """What an entry does, without the slots and generations that it names."""
+    """Decode the change in a log entry, without the slots and generations that route it."""
     change = decode_entry(entry)
     return change.plan if isinstance(change, RoutedPlan) else change
 
 
 def tables_in(plan: BlockPlan | BlockListPlan) -> list[Block]:
-    """The rows of a plan without sparse blocks. The rows of each device keep their order."""
+    """Return the rows of a plan as tables, converting any sparse blocks. The rows of each device keep their order."""
     return [table for block in plan.blocks for table, _ in as_tables(block)]
 
 
 def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
-    """Each device of a table with each column in which it has a value."""
+    """Yield each pair of a device and a column of the table in which that device has a value."""
     ends = np.frombuffer(block.row_ends, ENDS)
     for column in block.table:
         devices: Iterable[str] = block.devices
@@ -44,7 +44,7 @@ def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
 
 
 def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
-    """The type of each series in the last block that writes to it, or in a later widening."""
+    """Return the type of each series in the last block that writes to it, or in a later widening."""
     types: dict[SeriesKey, DataType | None] = {}
     for plan in map(plan_in, entries):
         if isinstance(plan, BlockPlan | BlockListPlan):
@@ -56,7 +56,7 @@ def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
 
 
 def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
-    """For each series, the first type that takes all its values in the rows of IoTDB 0.10. These are only texts."""
+    """Return for each series the first type that fits all its values in IoTDB 0.10 inserts, which are text."""
     fitting: dict[SeriesKey, list[DataType]] = {}
     for row in (plan for plan in map(plan_in, entries) if isinstance(plan, InsertPlan)):
         for name, text in zip(row.measurements, row.values, strict=False):
@@ -66,7 +66,7 @@ def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
 
 
 def wider_type_for(text: str | None, data_type: DataType) -> DataType | None:
-    """The type to which a series must have been widened if it has taken this text. None if it need not, or cannot."""
+    """Return the wider type that a series needs for this value, or None if it needs none or none fits."""
     if text is None or _fits(text, data_type):
         return None
     return next((wider for wider in wider_types(data_type) if _fits(text, wider)), None)
@@ -81,7 +81,7 @@ def _fits(text: str, data_type: DataType) -> bool:
 
 
 def written_times(entries: Iterable[Entry]) -> Iterator[int]:
-    """The greatest timestamp of each entry that writes points."""
+    """Yield the greatest timestamp of each single-row or block write among the entries."""
     for plan in map(plan_in, entries):
         if isinstance(plan, InsertPlan):
             yield plan.time

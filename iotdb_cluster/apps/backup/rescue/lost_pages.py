@@ -1,5 +1,7 @@
 """Finds out which deletions of a catalog affect the files of its lost pages.
 
+The answer for a file is its `clean` number: only the deletions with higher numbers affect the file.
+
 A deletion affects only the files that were written before it. The page said which those are, and a footer does not.
 Points may have been written again after a deletion, so it is applied only to a file that is proved to be older.
 """
@@ -23,7 +25,10 @@ from iotdb_cluster.types.paths import series_path
 
 
 class LostPages:
-    """`manifest` has the usable files of the intact pages."""
+    """Reconstructs the catalog entries of the data files that lost catalog pages had listed.
+
+    `manifest` has the usable files of the intact pages.
+    """
 
     def __init__(self, disk: Disk, directory: str, manifest: Manifest, schema: SchemaTree) -> None:
         self._disk = disk
@@ -34,9 +39,10 @@ class LostPages:
         self._origins: dict[str, FileOrigin] = {}
 
     def entry_of(self, found: FoundFile) -> DataFile | None:
-        """A file with the `clean` that can be proved.
+        """Return a file's catalog entry, such that only the deletions that provably came later affect the file.
 
-        None if the page cannot have named it: it has points of a series that is gone, and no deletion hides them.
+        Returns None if the lost page cannot have listed the file: the file has points of a series that is gone, and no
+        deletion hides them.
         """
         file = found.file
         clean = min(self._cleans_of_newer_files(found), default=self._manifest.next_deletion - 1)
@@ -51,7 +57,9 @@ class LostPages:
         return replace(file, clean=clean)
 
     def _cleans_of_newer_files(self, found: FoundFile) -> Iterator[int]:
-        """A deletion that came after a newer file also came after this one.
+        """Yield the `clean` numbers (last deletion that does not apply) of the listed files that are at least as new.
+
+        A deletion that came after a newer file also came after this one.
 
         A copy numbers the deletions anew, by database and ascending time, and so does each move. So the number of a
         file in another database, with earlier times, or from another move proves nothing.
@@ -73,7 +81,7 @@ class LostPages:
         return self._origins[path]
 
     def _hiding_clean(self, source: Indexed, device: str, key: ColumnKey) -> int | None:
-        """The greatest `clean` with which the deletions hide all points that a device has in a column."""
+        """Return the greatest `clean` number with which deletions hide all points of a device's column, or None."""
         file, index = source
         opened = OpenedFiles(self._disk, self._directory, 0, FileHealth())
         cleans = [deletion.number - 1 for deletion in self._deletions.for_series(series_path(device, key[0]))]

@@ -1,4 +1,4 @@
-"""Puts a database together from several stopped replicas, each of which may be damaged at other times."""
+"""Assembles a database from several stopped replicas, each of which may be damaged in different time ranges."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -28,19 +28,22 @@ from iotdb_cluster.types.unknown_ranges import UnknownCause, UnknownRange
 
 @dataclass(frozen=True, slots=True)
 class CombinedDatabase:
-    """A database at the last entry of one replica, with the files of others where that one is no source."""
+    """A database as of one replica's last log entry, with files of other replicas for its unusable time ranges."""
 
     manifest: Manifest
     paths: Mapping[str, str]
     """For the `directory_path` of each file, its path on the scratch disk."""
     lost: Sequence[DataFile]
-    """The decayed files that nothing replaces. The manifest has a record of their loss instead."""
+    """The corrupted files that no replica could replace. The manifest has a record of their loss instead."""
     outvoted: Sequence[UnknownRange]
-    """The outvoted ranges that nothing replaces."""
+    """The time ranges in which this replica differed from the majority, and which no other replica could replace."""
 
 
 class RangeRescue:
-    """For one database in one data group. It tests the files of each replica once, when they are first needed."""
+    """Assembles one database of one data group from the undamaged time ranges of several stopped replicas.
+
+    It tests the files of each replica once, when they are first needed.
+    """
 
     def __init__(
         self, database: str, header: NodeId, replicas: Sequence[ReplayedGroup], scratch: Disk, findings: RescueFindings
@@ -83,7 +86,10 @@ class RangeRescue:
     async def _with_rebuilt(
         self, file: DataFile, checksum: Checksum | None, manifest: Manifest, offer: RemoteHistory, paths: dict[str, str]
     ) -> Manifest | None:
-        """Write a file again from a replica that is damaged only beside it, and add to `paths`. None if none can."""
+        """Rebuild a damaged file from a replica whose own damage lies elsewhere, and add the new files to `paths`.
+
+        Returns the updated manifest, or None if no replica can supply the points.
+        """
         times = UnknownRange(file.database, file.min_time, file.max_time, UnknownCause.DECAYED)
         for replica in self._replicas:
             helper = await self._offer_of(replica)

@@ -1,4 +1,4 @@
-"""Finds the replicas with a whole log in the directories of stopped nodes, and puts them in order.
+"""Finds the replicas with an undamaged log in the directories of stopped nodes, and sorts them newest first.
 
 The one with the highest term and index comes first: Raft would elect it. Logs are never merged. So replicas that have
 committed different entries are refused together: each may have writes that the other lacks.
@@ -26,7 +26,10 @@ from iotdb_cluster.types.status.report import group_name
 
 @dataclass(frozen=True, slots=True, eq=False)
 class StoppedReplica:
-    """`covered` is the last entry in its files, or in its meta snapshot."""
+    """A replica with an undamaged log in the directory of a stopped node.
+
+    `covered` is the last log entry that its data files, or its meta snapshot, include.
+    """
 
     disk: RealDisk
     node: NodeId
@@ -53,7 +56,9 @@ class StoppedReplica:
         return self.log.entries(max(self.covered.index, self.log.snapshot.index) + 1, self.log.last_index)
 
     def unapplied_beside(self, newest: "StoppedReplica") -> Sequence[Entry]:
-        """Leave out the uncommitted entries that a later leader has replaced.
+        """Return the unapplied entries, without the uncommitted ones that the log of `newest` has replaced.
+
+        Both replicas must follow the same log.
 
         One replica serves a range for another if no entry between their indexes has changed it. That needs one log.
         """
@@ -67,7 +72,7 @@ class StoppedReplica:
 
 
 def replicas_in(directories: Sequence[NodeDirectory], findings: RescueFindings) -> dict[GroupId, list[StoppedReplica]]:
-    """The replicas of each group, newest first. Those without their manifest or meta snapshot are left out."""
+    """Return the replicas of each group, newest first. Those that lack their manifest or meta snapshot are left out."""
     clusters = {each.identity.cluster_id: each.disk.root for each in directories if each.identity is not None}
     clusters.pop(None, None)
     if len(clusters) > 1:
@@ -88,7 +93,10 @@ def replicas_in(directories: Sequence[NodeDirectory], findings: RescueFindings) 
 
 
 def _newest_first(group: GroupId, replicas: Sequence[StoppedReplica]) -> list[StoppedReplica]:
-    """Sort the replicas of a group. One that lacks committed entries of another comes last, whatever its term."""
+    """Sort the replicas of a group, newest first. One whose log contradicts another's committed entries comes last.
+
+    Raises `CommandRefused` if two replicas have committed different entries.
+    """
     for one, other in combinations(replicas, 2):
         if one.committed.contradicts(other.committed):
             raise CommandRefused(
@@ -105,7 +113,10 @@ def _newest_first(group: GroupId, replicas: Sequence[StoppedReplica]) -> list[St
 
 
 def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
-    """The last entry in the files of a replica. Raise `Corruption` unless they have all that its log has dropped."""
+    """Return the last log entry that a replica's files include.
+
+    Raises `Corruption` if they lack entries that its log has dropped.
+    """
     if group != META_GROUP:
         return current_manifest(disk, store_directory(NodeId(group)), last_dropped(dropped)).covered
     image = stored_image(MetaSnapshotFile(disk))
@@ -116,7 +127,10 @@ def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
 
 
 def furthest_log(directories: Sequence[NodeDirectory], group: GroupId) -> tuple[NodeDirectory, EntryId]:
-    """The directory that has the latest entry of a group, damaged or not, and that entry. One must have the group."""
+    """Return the directory that has the latest entry of a group, damaged or not, and that entry.
+
+    At least one directory must have the group.
+    """
 
     def last_entry(directory: NodeDirectory) -> EntryId:
         last = directory.salvaged[group].last

@@ -23,21 +23,24 @@ from iotdb_cluster.types.identity import NodeId
 
 @dataclass(frozen=True, slots=True)
 class ReplayedGroup:
-    """A replica after its whole log, with everything in files."""
+    """A copy of a stopped replica after its whole log was applied and flushed to files."""
 
     node: NodeId
     source: Path
-    """The directory of its node."""
+    """The data directory of the stopped node."""
     directory: str
-    """Its copy on the scratch disk."""
+    """The directory of the replica's copy on the scratch disk."""
     slots: GroupSlots | None
-    """None if damage has made them uncertain."""
+    """The slots that the replica holds, or None if damage has made them uncertain."""
     manifest: Manifest
     history: StoreHistory
 
 
 def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str) -> None:
-    """Make a directory that a store may change. Data files never change, so they are only linked."""
+    """Copy a replica's directory to the scratch disk, where a store may change it.
+
+    Data files never change, so they are only linked.
+    """
     original = disk.root / store_directory(header)
     for path in (path for path in original.rglob("*") if path.is_file()):
         target = scratch.root / directory / path.relative_to(original)
@@ -51,7 +54,10 @@ def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str
 
 
 class ScratchStore:
-    """The store in a directory that `link_files` has made. Raises `Corruption`."""
+    """A temporary store in a directory that `link_files` has made, to which log entries are applied.
+
+    Opening it may raise `Corruption`.
+    """
 
     def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
         settings = StoreSettings(precision=state.precision, format=state.format)
@@ -67,12 +73,12 @@ class ScratchStore:
             self.slots.restore(self.store.context)
 
     def apply(self, entry: Entry) -> None:
-        """Apply an entry as the node did. A refusal was its outcome there, too."""
+        """Apply a log entry as the node did. A refusal is ignored, because the node has refused the entry, too."""
         with suppress(RequestError):
             apply_change(self.store, self.slots, entry.id, decode_entry(entry))
 
     def replay(self, entries: Iterable[Entry], apply: Callable[[Entry], None]) -> Manifest:
-        """Apply entries, and write everything to files. The result has the series."""
+        """Apply the entries, flush everything to files, and return the manifest, which includes the series."""
         for entry in entries:
             apply(entry)
             if self.store.memory_bytes > self.store.jobs.memtable_limit_bytes:
