@@ -1,1 +1,1 @@
-"""What operators and tools ask of a cluster: its status, changes of nodes and replicas, and single replicas."""
+"""The client side of cluster administration: status, health checks, node and replica changes, and replica reads."""

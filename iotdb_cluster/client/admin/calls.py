@@ -1,4 +1,4 @@
-"""The calls of operators and tools to the meta port of a node."""
+"""The RPC calls that admin commands and tools make to a node, mostly to its meta port."""
 
 from collections.abc import Sequence
 from contextlib import closing
@@ -31,10 +31,10 @@ _WITHOUT_HELLO = (ApplicationError.UNKNOWN_METHOD, ApplicationError.PROTOCOL_ERR
 
 
 class NodeClient(ThriftClient):
-    """A connection to a cluster port. Both sides prove that they know the cluster's secret.
+    """A connection to a node's meta port or data port, on which both sides prove that they know the cluster's secret.
 
-    IoTDB 0.10 has no `hello`, and nodes of format 1 have another one. Neither asks for a secret. Raises
-    `NotAuthenticated`.
+    The proof is skipped for IoTDB 0.10, which has no `hello` call, and for nodes of format 1, whose `hello` is
+    different. Neither asks for a secret. Raises `NotAuthenticated` if the proof fails.
     """
 
     def __init__(self, address: Address, service: str, timeout_ms: int) -> None:
@@ -59,15 +59,20 @@ class MetaClient(NodeClient):
         super().__init__(address, META_SERVICE, timeout_ms)
 
     def report(self) -> Report:
-        """The report of the node. Only nodes of this project have one."""
+        """Fetch the node's status report. Nodes of IoTDB 0.10 do not support this call."""
         return Report.from_json(self.ask("report").json)
 
     def commit_index(self) -> LogIndex:
-        """The commit index of the meta group. Whatever was acknowledged before this call is at or below it."""
+        """Return the commit index of the meta group.
+
+        Every entry that was acknowledged before this call is at or below that index.
+        """
         return LogIndex(self.ask("requestCommitIndex", None))
 
     def remove_node(self, ip: str, meta_port: int, identifier: NodeId | None = None) -> int:
-        """Ask for the removal of the node at this address; the interface's answer (docs/internals/wire/cluster.md).
+        """Ask the cluster to remove the node at this address, and return the response code of `removeNode`.
+
+        The codes are listed in docs/internals/wire/cluster.md.
 
         `identifier` chooses between two nodes with this address.
         """
@@ -75,11 +80,11 @@ class MetaClient(NodeClient):
         return int(self.ask("removeNode", node))
 
     def rejoin(self) -> None:
-        """Let this node, which was removed and still runs, join as a new one."""
+        """Ask this node, which was removed but still runs, to join the cluster as a new node."""
         self.ask("rejoin")
 
     def set_replicas(self, count: int) -> None:
-        """Change how many members each data group should have. Asking again is safe."""
+        """Change how many members each data group should have. Repeating the call is safe."""
         self.ask("setReplicas", count)
 
     def reset_password(self, password: str) -> str:
@@ -88,7 +93,7 @@ class MetaClient(NodeClient):
 
 
 def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> Report:
-    """The report of the node at this client port. Needs no login; raises `RequestError`.
+    """Fetch the health report of the node at this client port. This needs no login. Raises `RequestError`.
 
     With `confirm`, the node first asks a majority, and `quorum_ms` says how long that took.
     """
@@ -97,7 +102,9 @@ def ask_health(address: Address, *, confirm: bool, timeout_ms: int = 3_000) -> R
 
 
 def ask_has_default_password(addresses: Sequence[Address], *, timeout_ms: int = 5_000) -> bool:
-    """Whether `root` has the password `root`, by one of these client ports. Needs no login; raises `RequestError`.
+    """Tell whether the user `root` still has the password `root`, asking through one of these client ports.
+
+    This needs no login. Raises `RequestError`.
 
     Nodes before 0.4.0 do not tell. The result is true for them, so that the caller tries that password.
     """
@@ -118,7 +125,10 @@ def ask_has_default_password(addresses: Sequence[Address], *, timeout_ms: int = 
 
 
 def ask_quorum(address: Address, *, timeout_ms: int = 2_000) -> float | None:
-    """Milliseconds until a majority of the meta group agrees, asked through this node. None if it does not."""
+    """Measure how many milliseconds this node needs to get a confirmation from a majority of the meta group.
+
+    Return None if the request fails.
+    """
     try:
         with MetaClient(address, timeout_ms=timeout_ms) as client:
             begun_at_s = perf_counter()
@@ -129,7 +139,10 @@ def ask_quorum(address: Address, *, timeout_ms: int = 2_000) -> float | None:
 
 
 def ask_report(address: Address, *, timeout_ms: int = 5_000) -> Report | None:
-    """The report of the node at this address; None if it does not answer in time. Raises `NotAuthenticated`."""
+    """Fetch the report of the node at this meta port, or return None if the request fails or times out.
+
+    Raises `NotAuthenticated`.
+    """
     try:
         with MetaClient(address, timeout_ms=timeout_ms) as client:
             report = client.report()
@@ -142,7 +155,10 @@ def ask_report(address: Address, *, timeout_ms: int = 5_000) -> Report | None:
 
 
 def ask_current_report(address: Address, *, timeout_ms: int = 30_000) -> Report:
-    """The report of a node once it has applied all that was acknowledged before this call. Raises `RequestError`."""
+    """Fetch a node's report once the node has applied every meta log entry acknowledged before this call.
+
+    Raises `RequestError`.
+    """
 
     def attempt(client: MetaClient, left_ms: int) -> Report:
         index, report = client.commit_index(), client.report()
@@ -155,7 +171,10 @@ def ask_current_report(address: Address, *, timeout_ms: int = 30_000) -> Report:
 
 
 def refusal_at(address: Address, *, timeout_ms: int = 1_000) -> str | None:
-    """Why TLS or a failed look-up keeps this process from a meta port; None if neither does."""
+    """Explain why this process cannot connect to a meta port, if the cause is TLS, DNS or a denied permission.
+
+    Otherwise return None.
+    """
     try:
         MetaClient(address, timeout_ms=timeout_ms).close()
     except (TlsFailed, LookUpFailed) as error:

@@ -1,4 +1,4 @@
-"""Watches a cluster from outside while nodes start, join or leave, or the number of replicas changes."""
+"""Requests and follows changes to a cluster for the CLI: nodes that start, join or leave, and a new replica count."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -34,25 +34,28 @@ CLUSTER_TOO_SMALL = -9
 ASK_AGAIN = -10
 
 CALL_TIMEOUT_MS = 25_000
-"""Longer than a node waits for another change before it answers."""
+"""The timeout of a request for a change. It is longer than a node waits for another change before responding."""
 
 POLL_S = 0.25
 REPORT_TIMEOUT_MS = 2_000
 
 SILENT_MS = 5_000
-"""Members that have not answered the leader for this time are named, because new replicas may wait for them."""
+"""How long a member must have been silent towards the leader before the progress message names it.
+
+Such members are named because new replicas may be waiting for them.
+"""
 
 REASONS_S = 5.0
-"""How often a command that waits asks all nodes for the reason."""
+"""How often a waiting command surveys all nodes to find out what it is waiting for."""
 
 REFUSED_S = 5.0
-"""A refusal is final after this time. An election may cause shorter ones."""
+"""How long a refusal must last to count as final. An election may cause shorter refusals."""
 
 NODE_REFUSED_S = 10.0
-"""The same for a removal that a node asks for. It repeats its request more slowly."""
+"""Like `REFUSED_S`, but for a removal that a replacement node requests, because a node retries more slowly."""
 
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
-"""Errors that end by themselves. A retry is safe, because setting the same number of replicas twice changes nothing."""
+"""The codes of transient errors. A retry is safe, because setting the same replica count twice changes nothing."""
 
 _REASONS_TO_WAIT = (
     cluster_checks.no_quorum,
@@ -76,7 +79,7 @@ class RemovalResult(IntEnum):
 
 
 class _Watch:
-    """Reports progress through `say`, without repeating a line."""
+    """The base class for following a change. It reports progress through `say`, without repeating a line."""
 
     say: Callable[[str], None]
     _said = ""
@@ -89,7 +92,10 @@ class _Watch:
             self.say(what)
 
     def _tell_reasons(self, report: Report | None) -> None:
-        """Say what the change waits for, in the words of `status`. A quick change ends before the first survey."""
+        """Say what the change is waiting for, in the same words as `status`.
+
+        The first survey is made only after `REASONS_S`, so a quick change needs none.
+        """
         if self._surveyed_at_s is None:
             self._surveyed_at_s = time.monotonic()
         if report is None or time.monotonic() - self._surveyed_at_s < REASONS_S:
@@ -109,10 +115,11 @@ class _Watch:
 
 @dataclass
 class Removal(_Watch):
-    """The removal of the node at `target` (ip and meta port). One of the nodes at `asked` must name the members.
+    """The removal of the node at `target` (IP address and meta port), from the request until the node is gone.
 
-    `identifier` chooses between a dead node and a new one with the same address. `on_wait` is called between two polls,
-    and may raise to end the wait.
+    `asked` lists the nodes to contact, at least one of which must know the cluster's members. `identifier` chooses
+    between a dead node and a new one with the same address. `on_wait` is called between two polls, and may raise to end
+    the wait.
     """
 
     target: Address
@@ -121,12 +128,15 @@ class Removal(_Watch):
     identifier: NodeId | None = None
     on_wait: Callable[[], None] = lambda: None
     outlook: str = field(default=NOTHING_CHANGED, init=False)
-    """What becomes of the removal if `run` is interrupted now."""
+    """The message that tells the user what happens to the removal if `run` is interrupted now."""
     _refused_since_s: float | None = field(default=None, init=False)
     _reason: str = field(default="", init=False)
 
     def run(self, timeout_s: float, *, wait: bool) -> RemovalResult:
-        """Ask until there is a final response; with `wait` until the node is gone. A second run resumes watching."""
+        """Request the removal until the cluster accepts or refuses it, and with `wait`, wait until the node is gone.
+
+        Running it again resumes watching.
+        """
         ends_at_s = time.monotonic() + timeout_s
         try:
             survey = self._survey()
@@ -157,8 +167,8 @@ class Removal(_Watch):
     def follow(self, successor: "JoinWatch", timeout_s: float, *, must_ask: bool = False) -> RemovalResult:
         """Wait until a new node has taken the place of the node `identifier`. Raises `NodeEnded` or `CommandRefused`.
 
-        The successor asks for the removal itself, unless it was started without that order. With `must_ask`, this
-        method asks once the successor is on the ring.
+        The new node requests the removal itself, unless it was started without being told to replace a node. With
+        `must_ask`, this method requests the removal once the new node is on the ring.
         """
         assert self.identifier is not None, "a successor replaces one known node"
         ends_at_s = time.monotonic() + timeout_s
@@ -190,7 +200,10 @@ class Removal(_Watch):
         return RemovalResult.LEAVING
 
     def _finish_replacement(self, report: Report, ends_at_s: float) -> RemovalResult:
-        """Have the replaced node removed. `report` is from its successor, which may replace other members, too."""
+        """Request the removal of the replaced node, and wait until it is gone.
+
+        `report` comes from its successor, which may replace other members, too.
+        """
         named = [member for member in report.members if member.identifier == self.identifier]
         try:
             for member in named:
@@ -214,7 +227,7 @@ class Removal(_Watch):
         return time.monotonic() - self._refused_since_s >= NODE_REFUSED_S
 
     def _survey(self) -> HealthSurvey:
-        """Ask all members, because the first one that responds may not have heard of the newest node yet."""
+        """Survey all members, because the first one that responds may not have heard of the newest node yet."""
         report = _first_report(self.asked, avoided=self.target)
         if report is None:
             raise CommandRefused(f"no node of a running cluster responds at {', '.join(map(address_text, self.asked))}")
@@ -225,7 +238,10 @@ class Removal(_Watch):
         return survey
 
     def _ask(self, member: Node, report: Report, ends_at_s: float) -> None:
-        """Ask until the member is leaving or gone; raises `CommandRefused`. `report` lists it as a member."""
+        """Repeat the removal request until the member is leaving or gone.
+
+        `report` must list it as a member. Raises `CommandRefused`.
+        """
         self._refused_since_s = None
         while report.states.get(member.identifier) != "leaving" and member in report.members:
             answer = self._ask_each(member, ends_at_s)
@@ -252,7 +268,10 @@ class Removal(_Watch):
             time.sleep(POLL_S)
 
     def _ask_each(self, member: Node, ends_at_s: float) -> int | None:
-        """The first answer that is more than "ask again"; None if there is none. Raises a final refusal."""
+        """Send the removal request to each node in turn, and return the first response other than "ask again", or None.
+
+        A final refusal raises `CommandRefused`.
+        """
         for address in self.asked:
             timeout_ms = int(min(CALL_TIMEOUT_MS, max(1.0, ends_at_s - time.monotonic()) * 1000))
             try:
@@ -276,7 +295,10 @@ class Removal(_Watch):
         return None
 
     def _watch(self, awaited: frozenset[NodeId], known: Report, ends_at_s: float) -> Report | None:
-        """Wait for a report without the `awaited` nodes, which `known` lists as members. None after a timeout."""
+        """Wait for a report that no longer lists the `awaited` nodes, and return it, or None after a timeout.
+
+        `known` is an earlier report that lists them as members.
+        """
         while time.monotonic() < ends_at_s:
             report = _first_report(self.asked, avoided=self.target, not_before=known)
             if report is not None:
@@ -294,16 +316,19 @@ class Removal(_Watch):
 
 @dataclass
 class ReplicaChange(_Watch):
-    """The change to `count` replicas. The nodes at `asked` are called one after the other."""
+    """A change of the replica count to `count`. The request goes to the nodes at `asked`, one after the other."""
 
     count: int
     asked: Sequence[Address]
     say: Callable[[str], None]
     outlook: str = field(default=NOTHING_CHANGED, init=False)
-    """What becomes of the change if `run` is interrupted now."""
+    """The message that tells the user what happens to the change if `run` is interrupted now."""
 
     def run(self, timeout_s: float) -> None:
-        """Return when every data group has its members. A second run resumes watching. Raises `CommandRefused`."""
+        """Request the change, and wait until every data group has `count` members.
+
+        Running it again resumes watching. Raises `CommandRefused`.
+        """
         ends_at_s = time.monotonic() + timeout_s
         self.outlook = f"the change may have begun, and then continues. {how_to_watch()}"
         while not self._is_entered():
@@ -318,7 +343,10 @@ class ReplicaChange(_Watch):
             self._tell_forecast(_zone_plan(report))
 
     def _is_entered(self) -> bool:
-        """Ask each node in turn. False if the cluster is busy; raises `CommandRefused` if it refuses."""
+        """Send the new replica count to each node in turn, and tell whether one has accepted it.
+
+        Return False if the cluster is busy, and raise `CommandRefused` if it refuses the change.
+        """
         for address in self.asked:
             try:
                 with MetaClient(address, timeout_ms=CALL_TIMEOUT_MS) as client:
@@ -332,7 +360,7 @@ class ReplicaChange(_Watch):
         return False
 
     def _left(self, report: Report | None) -> str | None:
-        """Describe what is left to do. None if every data group has its members."""
+        """Describe what is left to do, or return None if every data group has the wanted number of members."""
         if report is None:
             return "no node responds"
         if report.replica_num != self.count:
@@ -351,14 +379,16 @@ class ReplicaChange(_Watch):
 
 
 def how_to_watch(command: str = "the same command") -> str:
-    """The end of the line that a command prints after Ctrl-C."""
+    """Return the hint on how to keep watching a change, which ends the message that a command prints after Ctrl-C."""
     return f"'iotdb-cluster status' shows the progress, and {command} resumes watching"
 
 
 def _first_report(
     asked: Sequence[Address], avoided: Address | None = None, not_before: Report | None = None
 ) -> Report | None:
-    """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment.
+    """Return the report of the first node in `asked` that knows its cluster, or None.
+
+    `avoided` is asked last, because that node may stop at any moment.
 
     With `not_before`, reports of another cluster or of an earlier state are skipped. A node that lags, or replays its
     log after a start, does not list a new member yet, which would look like the end of that member's removal.
@@ -373,7 +403,7 @@ def _first_report(
 
 
 def survey_from(report: Report) -> HealthSurvey:
-    """Add the reports of the other members. One with another secret counts as silent."""
+    """Build a survey from this report and those of the other members. A member with another secret counts as silent."""
 
     def ask(address: Address) -> Report | None:
         try:
@@ -389,7 +419,10 @@ def _zone_plan(report: Report) -> ZonePlan:
 
 
 def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
-    """Name the other members that do not answer the leader of the meta group. Only that leader knows them."""
+    """Return a phrase that names the members, apart from `leaving`, that do not respond to the meta group's leader.
+
+    Only that leader knows which members these are, so its report is fetched.
+    """
     silent_ms = report.silent_ms
     for node in report.members:
         if report.meta is not None and report.meta.leader == node.identifier != report.node.identifier:
@@ -407,7 +440,7 @@ def _progress(report: Report, identifier: NodeId) -> str:
 
 
 def _copied(report: Report, moves: Sequence[MoveReport]) -> str:
-    """What all groups still have to hand over, and the progress of the copies that the reporting node makes."""
+    """Describe how much data all groups still have to hand over, and how far the reporting node's copies are."""
     left = sum(each.moving_bytes for each in report.databases.values())
     texts = f"{left / MIB:.1f} MB still have to change groups" if left else "", describe_moves(moves)
     return "".join(f"; {text}" for text in texts if text)
@@ -415,11 +448,11 @@ def _copied(report: Report, moves: Sequence[MoveReport]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class StartProgress:
-    """The progress of a seed node, or of a member that returns."""
+    """The progress of the start of a seed node, or of a member that restarts."""
 
     words: str
     is_up: bool = False
-    """It knows its cluster, and looks for leaders."""
+    """True once the node knows its cluster, even if it is still looking for leaders."""
     is_settled: bool = False
     """True if waiting longer is useless: the node serves, or other nodes have to be started."""
 
@@ -450,9 +483,10 @@ def start_progress(report: Report | None) -> StartProgress:
 
 @dataclass
 class JoinWatch(_Watch):
-    """Waits until a new node has joined its cluster. `address` is its meta port; its process was started already.
+    """A watcher that waits until a new node, whose process is already running, has joined its cluster.
 
-    `check_runs` raises `NodeEnded` when the process has ended. `on_wait` is as in `Removal`.
+    `address` is the node's meta port. `check_runs` raises `NodeEnded` if the process has exited. `on_wait` works as in
+    `Removal`.
     """
 
     address: Address
@@ -461,7 +495,7 @@ class JoinWatch(_Watch):
     on_wait: Callable[[], None] = lambda: None
 
     def wait(self, timeout_s: float) -> Report:
-        """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
+        """Wait until the node and all its replicas have joined, and return its report. Raises `CommandRefused`."""
         report = self._wait_until_joined(timeout_s)
         self._tell(f"node {report.node.identifier} is in: {_share(report)}")
         if report.node.identifier not in report.successors.values():  # Otherwise the removal follows, and says it.
@@ -487,15 +521,18 @@ class JoinWatch(_Watch):
 
 @dataclass
 class Readmission:
-    """Lets the removed node at the meta port `address` join as a new one."""
+    """The procedure that lets the removed node at the meta port `address` join its cluster again as a new node."""
 
     address: Address
     say: Callable[[str], None]
     outlook: str = field(default=NOTHING_CHANGED, init=False)
-    """What becomes of the node if `run` is interrupted now."""
+    """The message that tells the user what happens to the node if `run` is interrupted now."""
 
     def run(self, timeout_s: float) -> Report:
-        """Wait until the new node is in. A second run resumes watching. Raises `CommandRefused`."""
+        """Ask the node to rejoin, and wait until it has joined.
+
+        Running it again resumes watching. Raises `CommandRefused`.
+        """
         ends_at_s = time.monotonic() + timeout_s
         report = ask_report(self.address)
         if report is None:
@@ -541,7 +578,7 @@ class Readmission:
 
 
 def is_arriving(report: Report) -> bool:
-    """True if a node's own report shows that it is new, and still lacks its vote, a replica or its first slots."""
+    """Tell whether a node's own report shows that it is new, and still lacks its vote, a replica or its first slots."""
     if report.blind:
         return all(group.header is None for group in report.groups)
     me = report.node.identifier
@@ -555,7 +592,7 @@ def is_arriving(report: Report) -> bool:
 
 
 def describe_join(report: Report | None) -> str | None:
-    """Describe what a joining node waits for, by its own report. None once it has joined."""
+    """Describe what a joining node is waiting for, according to its own report. Return None once it has joined."""
     if report is None:
         return "the node starts"
     me = report.node.identifier

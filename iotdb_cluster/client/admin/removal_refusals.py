@@ -1,4 +1,4 @@
-"""Chooses the member that a removal means, and explains why a removal is not possible.
+"""Determines which member a removal request refers to, and explains why a removal is not possible.
 
 A removal cannot be undone. The Thrift method takes the only node at an address even if its identifier differs from the
 one in the request, so the commands identify the member themselves before they send anything.

@@ -26,9 +26,10 @@ END_TIMEOUT_MS = 1_000
 
 
 class SeriesReader:
-    """Reads the replicas of the node at a meta port, to compare them with others. For one thread at a time.
+    """A reader of the replicas on one node, used to compare them with the replicas on other nodes.
 
-    It learns the databases once, so it does not see later ones, or moves. Raises `RequestError`.
+    The node is given by its meta port. The reader learns the databases once, so it sees neither later databases nor
+    moves. Only one thread at a time may use it. Its methods raise `RequestError`.
     """
 
     def __init__(self, meta: Address) -> None:
@@ -44,7 +45,10 @@ class SeriesReader:
         self._data.close()
 
     def read(self, path: str, *, data_type: DataType | None = None) -> Points:
-        """All points of a series. One that does not exist raises `PathNotFound`, or is empty if its type is given."""
+        """Return all points of a series.
+
+        If the series does not exist, raise `PathNotFound`, or return no points if `data_type` is given.
+        """
         kind = self.data_type(path) if data_type is None else data_type
         return self._data.run(partial(self._read, path, kind), repeatable=True)
 

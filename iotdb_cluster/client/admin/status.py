@@ -1,4 +1,4 @@
-"""The state of a cluster, made from the reports of its nodes."""
+"""Builds the status of a cluster, as `iotdb-cluster status` shows it, from the reports of its nodes."""
 
 import time
 from collections.abc import Sequence
@@ -23,12 +23,15 @@ from iotdb_cluster.types.status.report import ComparisonReport, DatabaseReport, 
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25
 RECENT_REFUSAL_S = 3_600
-"""Long enough for a collector that writes only a few times an hour."""
+"""How long `status` mentions a refused write.
+
+This is long enough for a collector that writes only a few times per hour.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """One member of the cluster. Values that only the node itself knows are None if it does not answer."""
+    """The status of one member. Values that only the node itself knows are None if it does not respond."""
 
     identifier: NodeId
     ip: str
@@ -42,25 +45,28 @@ class NodeStatus:
     storage_groups: tuple[str, ...]
     """The databases with a part in this node's own data group, sorted."""
     state: str = "voter"
-    """Its part in the meta group: joining, learner, voter or leaving."""
+    """The node's state in the meta group: joining, learner, voter or leaving."""
     silent_s: float | None = None
-    """Time since it last answered the leader of the meta group; None if that is not known."""
+    """The time since the node last responded to the leader of the meta group, or None if that is unknown."""
     release: str | None = None
     newest_format: int | None = None
-    """The newest format that its release reads."""
+    """The newest format that the node's release can read."""
     certificate_expiry_days: float | None = None
-    """None without TLS."""
+    """The number of days until the node's TLS certificate expires, or None without TLS."""
     data_bytes: int = 0
-    """The estimated size of all of its replicas."""
+    """The estimated size of all replicas on this node."""
     share: float = 0.0
-    """The part of all data of which it has a replica."""
+    """The fraction of the cluster's data of which this node has a replica."""
     zone: str = ""
-    """Its setting `zone`, or else its address."""
+    """The node's `zone` setting, or its address if no zone is set."""
     disk_free_bytes: int | None = None
     unprepared_files: int | None = None
-    """The data files that wait for a summary or for compaction. After an upgrade or a copy, they may be all."""
+    """The number of data files that wait for a summary or for compaction.
+
+    After an upgrade or a copy, this may be all of them.
+    """
     kept_log_bytes: int | None = None
-    """The log that it keeps on its disk for members that are off or far behind."""
+    """The size of the log that the node keeps on disk for members that are down or far behind."""
     pending_files: dict[str, int] | None = None
     """About how many data files wait for each kind of background work."""
 
@@ -95,7 +101,7 @@ class CopyStatus:
     left_bytes: int
     bytes_per_second: int
     missing_bytes: int = 0
-    """The free space that the node lacks for this copy; 0 unless it waits for room."""
+    """The free disk space that the node lacks for this copy. It is 0 unless the copy is waiting for space."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,16 +111,19 @@ class ReplicaCopyStatus:
     node: NodeId
     header: NodeId
     state: str
-    """`copying`, `waiting for room`, or `retrying` after another failure."""
+    """The state of the copy: `copying`, `waiting for room`, or `retrying` after any other failure."""
     total_bytes: int
     copied_bytes: int
     missing_bytes: int
-    """The free space that the node lacks for this copy; 0 unless it waits for room."""
+    """The free disk space that the node lacks for this copy. It is 0 unless the copy is waiting for space."""
 
 
 @dataclass(frozen=True, slots=True)
 class MoveStatus:
-    """Slots that move from the group of one header to that of another. Each member of the target copies them."""
+    """The status of a move of slots from one data group to another.
+
+    `source` and `target` are the headers of the two groups. Each member of the target group copies the data.
+    """
 
     number: int
     source: NodeId
@@ -126,7 +135,7 @@ class MoveStatus:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """The whole cluster; `nodes` and `groups` by identifier, the meta group first."""
+    """The status of the whole cluster. `nodes` and `groups` are ordered by identifier, with the meta group first."""
 
     cluster_name: str
     cluster_id: str | None
@@ -141,10 +150,12 @@ class ClusterStatus:
     moves: tuple[MoveStatus, ...] = ()
     slots_to_move: int = 0
     waits_for: dict[str, str] = field(default_factory=dict)
-    """Before the cluster is bootstrapped: the seed nodes that the asked node has not reached, by address, and why not.
-    """
+    """The seed nodes that the asked node has not reached before the bootstrap, by address, each with the reason."""
     quorum_ms: float | None = None
-    """How long a majority took to agree. None if it did not, so writes are not possible, or if it was not asked."""
+    """How long a majority took to agree.
+
+    It is None if this was not measured, or if no majority agreed, in which case writes are not possible.
+    """
     format: int | None = None
     upgrade_complete: bool = True
     """False while a node reads a newer format than the cluster uses, or cannot read the cluster's."""
@@ -152,50 +163,57 @@ class ClusterStatus:
     """Nodes that others refuse because of their format, by address, each with the reason."""
     databases: dict[str, DatabaseReport] = field(default_factory=dict)
     problems: tuple[Problem, ...] = ()
-    """Faults first, then warnings."""
+    """The problems that the health checks have found: faults first, then warnings."""
     survives_zone_loss: bool | None = None
     """True if every group keeps a majority without any one zone, provided that all other nodes run."""
     zone_verdict: str | None = None
-    """The same in words, with the zones."""
+    """A sentence that states `survives_zone_loss` in words, and names the zones."""
     expiry_delay_s: int = 0
     """How far expiry is behind the clock, after a jump or a time without power."""
     backup_age_s: float | None = None
     """The time since the last backup. None before the first one."""
     refused_write_age_s: int | None = None
-    """The time since a node last refused a write, wholly or in part. None after `RECENT_REFUSAL_S`.
+    """The time since a node last refused all or part of a write, or None if `RECENT_REFUSAL_S` has passed since.
 
-    This is not among the `problems`, because one bad line of a collector must fail no check.
+    A refused write is not among the `problems`, because one bad line from a collector must not fail a health check.
     """
     replica_copies: tuple[ReplicaCopyStatus, ...] = ()
     comparisons: dict[NodeId, ComparisonReport | None] = field(default_factory=dict)
-    """The latest one of each data group with several voters, by header. None if no running member has made one."""
+    """The latest comparison of replicas in each data group with several voters, by header.
+
+    A value is None if no running member has made a comparison.
+    """
 
     @property
     def can_write(self) -> bool:
-        """True if a majority agreed, and every group with slots has a leader."""
+        """Tell whether a majority agreed, and every group with slots has a leader."""
         led = {group.header for group in self.groups if group.leader is not None}
         owners = {node.identifier for node in self.nodes if node.slots}
         return self.quorum_ms is not None and len(led) == len(self.groups) and owners <= led
 
     @property
     def live_addresses(self) -> list[Address]:
-        """The meta ports of the nodes that answer."""
+        """Return the meta addresses of the nodes that respond."""
         return [(node.ip, node.meta_port) for node in self.nodes if node.alive]
 
     def as_json(self) -> dict[str, Any]:
-        """For `status --json`."""
+        """Return the status as the dictionary that `status --json` prints."""
         return asdict(self)
 
 
 def ask_cluster(address: Address) -> ClusterStatus:
-    """The cluster of the node at this address, at one glance; raises `CommandRefused` if that node does not answer."""
+    """Return the status of the cluster of the node at this address, based on a single survey.
+
+    Raises `CommandRefused` if that node does not respond.
+    """
     return status_of(_survey_through(address, {}))
 
 
 def is_removed(address: Address, target: Address, identifier: NodeId | None) -> bool:
-    """True if the cluster of the node at `address` has had such a member, and has none now.
+    """Tell whether the cluster of the node at `address` once had the member `target`, and no longer has it.
 
-    False without a majority, because the reports could then be outdated. Raises `CommandRefused` like `ask_cluster`.
+    The result is False without a majority, because the reports could then be outdated. Raises `CommandRefused` like
+    `ask_cluster`.
     """
 
     def is_among(nodes: Sequence[Node]) -> bool:
@@ -208,7 +226,7 @@ def is_removed(address: Address, target: Address, identifier: NodeId | None) -> 
 
 
 def examine_cluster(address: Address) -> ClusterStatus:
-    """Like `ask_cluster`, but with the quorum, and with the problems that show only over time.
+    """Return the status like `ask_cluster`, but also measure the quorum and find problems that show only over time.
 
     This takes a few seconds if a group elects a leader or commits nothing, or if a replica is behind.
     """
@@ -224,7 +242,10 @@ def examine_cluster(address: Address) -> ClusterStatus:
 
 
 def first_responding(addresses: Sequence[Address]) -> Address:
-    """The first of these meta ports whose node knows its cluster, or else responds at all. Raises `CommandRefused`."""
+    """Return the first of these meta ports whose node knows its cluster, or else the first that responds at all.
+
+    Raises `CommandRefused`.
+    """
     blind, reasons = [], []
     for address in addresses:
         try:
@@ -239,7 +260,9 @@ def first_responding(addresses: Sequence[Address]) -> Address:
 
 
 def meta_port_behind(client_ports: Sequence[Address]) -> Address:
-    """The meta port of one of these nodes, preferably of one that knows its cluster. Raises `CommandRefused`.
+    """Find the meta port of a node at one of these client ports, preferring a node that knows its cluster.
+
+    Raises `CommandRefused`.
 
     No port is guessed, because a host may run several clusters.
     """
@@ -263,7 +286,10 @@ def meta_port_behind(client_ports: Sequence[Address]) -> Address:
 
 
 def _meta_port_of(health: Report, client_port: Address) -> Address:
-    """Behind a forwarded port, the number that a node names may lead to another node. So its identity is compared."""
+    """Return the meta address of the node that sent `health`, after checking that this node really responds there.
+
+    With port forwarding, the port number that a node reports may lead to a different node.
+    """
     node, reasons = health.node, []
     for address in dict.fromkeys([(client_port[0], node.meta_port), node.meta_address]):
         try:
@@ -292,7 +318,7 @@ def _required_report(address: Address) -> Report:
 
 
 def _survey_through(address: Address, refusals: dict[Address, str]) -> HealthSurvey:
-    """Ask a node, and then the other members of its cluster.
+    """Build a survey by asking the node at `address`, and then the other members of its cluster.
 
     `refusals` collects the members that give no report, with their reason if they name one. They are not asked again,
     because each attempt may last until its timeout.
@@ -315,7 +341,10 @@ def _survey_through(address: Address, refusals: dict[Address, str]) -> HealthSur
 
 
 def merge_reports(reports: Sequence[Report]) -> ClusterStatus:
-    """The cluster of the first report that knows one. Members without a report count as silent."""
+    """Combine reports into the status of a cluster.
+
+    The first report with a cluster ID decides which cluster is described. Members without a report count as silent.
+    """
     return status_of(HealthSurvey(reports))
 
 
@@ -363,7 +392,7 @@ def _refused_write_age_s(reports: Sequence[Report]) -> int | None:
 
 
 def _backup_age_s(reports: Sequence[Report]) -> float | None:
-    """A node that lags may know only an earlier backup."""
+    """Return the age of the newest backup that any node knows of. A node that lags may know only an earlier one."""
     ages_s = [sample.value for report in reports for sample in report.samples if sample.name == "backup_age_seconds"]
     return max(0, min(ages_s)) if ages_s else None
 

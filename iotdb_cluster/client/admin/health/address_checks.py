@@ -1,4 +1,4 @@
-"""Problems of names and addresses: which process the members reach, and take for a node."""
+"""Health checks for names and addresses: nodes that their peers refuse, cloned nodes, and DNS failures."""
 
 from collections.abc import Iterator
 
@@ -8,14 +8,21 @@ from iotdb_cluster.types.identity import Node
 
 
 def refused(survey: HealthSurvey) -> Iterator[Finding]:
-    """Such a node may look healthy, because its open connections go on. `node_silent` tells of one that is silent."""
+    """Report the responding nodes that other members refuse.
+
+    Such a node may look healthy, because its open connections keep working. If a refused node does not respond,
+    `node_silent` reports it instead.
+    """
     for report in survey.reports.values():
         if refusal := refusal_by_peers(survey, report.node):
             yield about_node(report.node, f"{refusal}.")
 
 
 def refusal_by_peers(survey: HealthSurvey, node: Node) -> str | None:
-    """A predicate for the node, without the last full stop."""
+    """Say which peers refuse this node and why, as in "is refused by ...", without a final full stop.
+
+    Return None if no peer refuses the node.
+    """
     reasons = {
         peer: report.refused_members[node.identifier]
         for peer, report in survey.reports.items()

@@ -1,4 +1,4 @@
-"""Every kind of problem.
+"""The table of all health checks, with one entry for each kind of problem.
 
 To add one:
 
@@ -44,7 +44,7 @@ class Check(NamedTuple):
     severity: Severity
     find: Callable[[HealthSurvey], Iterable[Finding]]
     is_outage: bool = False
-    """Some series, or all, cannot be written."""
+    """True if this kind of problem means that some or all series cannot be written."""
 
 
 CHECKS = (
@@ -116,7 +116,7 @@ CHECKS = (
     Check("zone_missing", Severity.WARNING, zone_checks.missing),
     Check("nodes_unbalanced", Severity.WARNING, cluster_checks.unbalanced),
 )
-"""Problems are listed in this order, so the worst kinds come first."""
+"""All health checks. Problems are listed in this order, so the most serious kinds come first."""
 
 OUTAGES = frozenset(check.kind for check in CHECKS if check.is_outage)
 

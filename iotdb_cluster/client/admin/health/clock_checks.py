@@ -1,4 +1,4 @@
-"""Problems of the time of day on which the nodes agree."""
+"""Health checks for the cluster clock, which is the time of day that the nodes agree on."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Problems of the cluster as a whole."""
+"""Health checks for the cluster as a whole: bootstrap, quorum, upgrades and balance."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,7 @@
-"""How far a replica has caught up, or how much room it lacks for that. All problems use the same words."""
+"""Phrases that say how far a replica has caught up, or how much disk space it lacks to do so.
+
+Several health checks share them, so that all problems use the same wording.
+"""
 
 from collections.abc import Sequence
 from math import ceil
@@ -10,7 +13,11 @@ from iotdb_cluster.types.status.report import Report, group_name
 
 
 def lacks_room(report: Report, group: GroupSurvey) -> bool:
-    """A node without a snapshot catches up by the log. It refuses inserts once half of its reserve is used."""
+    """Tell whether a node lacks the disk space to catch up in this group.
+
+    A node that is not copying a snapshot catches up from the log, and refuses inserts once half of its disk reserve is
+    used.
+    """
     if group.header is None:
         return False
     snapshot = report.snapshot_of(group.header)
@@ -20,7 +27,7 @@ def lacks_room(report: Report, group: GroupSurvey) -> bool:
 
 
 def missing_bytes(report: Report, left_bytes: int) -> int:
-    """The free space that a node lacks to copy so many more bytes, and still take writes."""
+    """Return how much more free disk space a node needs in order to copy `left_bytes` and still accept writes."""
     kept_bytes = max(report.disk_reserve_bytes, report.copy_floor_bytes)
     return max(1, left_bytes + kept_bytes - report.disk_free_bytes)
 
@@ -32,7 +39,7 @@ def missing_room_text(report: Report, groups: Sequence[GroupSurvey]) -> str:
 
 
 def incomplete_text(report: Report) -> str:
-    """A further sentence about a node that is behind, or an empty string."""
+    """Return an extra sentence that warns of the node's incomplete replicas, or an empty string if it has none."""
     names = ", ".join(group_name(view.header) for view in report.groups if view.is_incomplete)
     if not names:
         return ""

@@ -1,4 +1,4 @@
-"""Disks that are slow, stall or hang."""
+"""The health check for disks that are slow, stall or hang."""
 
 from collections.abc import Iterator
 
@@ -7,10 +7,13 @@ from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.status.report import DiskReport
 
 HANGING_MS = 5_000
-"""A node cannot judge its disk while it waits for it. So one sync that has lasted so long is enough for the warning."""
+"""The duration from which a single unfinished sync triggers the warning.
+
+One sync is enough, because a node cannot judge its disk while it is waiting for the disk.
+"""
 
 WELL_MS = 30_000
-"""After so long without a slow sync, the message says that the node only waits."""
+"""The time without a slow sync after which the warning says that the disk was slow, rather than that it is."""
 
 _REMEDY = "Check the disk, and what else uses it, such as a backup or a RAID rebuild."
 

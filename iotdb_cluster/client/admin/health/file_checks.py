@@ -1,4 +1,4 @@
-"""Files that are damaged, or were, and jobs that could not write theirs."""
+"""Health checks for damaged or rewritten files, and for flushes and compactions that have failed."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""Problems of data groups, and of the replicas of any group."""
+"""Health checks for data groups, and for the replicas of any group, including the meta group."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,10 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import group_name
 
 PURGE_STUCK_MS = 60_000
-"""A purge is one entry in the log of each group, whatever the size of the database."""
+"""How long the purge of a dropped database may wait before it counts as stuck.
+
+The limit is fixed, because a purge is one entry in the log of each group, whatever the size of the database.
+"""
 
 
 def not_committing(survey: HealthSurvey) -> Iterator[Finding]:
@@ -100,13 +103,19 @@ def replica_copying(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _groups_behind(survey: HealthSurvey, node: NodeId, *, by_move: bool) -> list[GroupSurvey]:
-    """The groups in which a node is behind, either because of a move or for other reasons."""
+    """Return the groups in which a node lags: because of a move if `by_move` is set, and otherwise for
+    other reasons.
+    """
     groups = [group for header, group in survey.groups.items() if (header, node) in survey.behind_s]
     return [group for group in groups if _is_behind_by_move(survey, group, node) == by_move]
 
 
 def _is_behind_by_move(survey: HealthSurvey, group: GroupSurvey, node: NodeId) -> bool:
-    """A move waits only for a majority of its target. The other members stay behind until they have the files, too."""
+    """Tell whether a node lags in this group only because it is still copying the files of a move.
+
+    A move waits only for a majority of its target group, so the other members stay behind until they have the files,
+    too.
+    """
     view = group.views.get(node)
     if group.header is None or view is None or view.leader is None or view.is_incomplete:
         return False

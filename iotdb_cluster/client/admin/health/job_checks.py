@@ -1,4 +1,4 @@
-"""Problems of the jobs that report to the cluster, such as MQTT subscribers."""
+"""Health checks for the external jobs that report to the cluster, such as MQTT subscribers."""
 
 from collections.abc import Iterator
 
@@ -40,7 +40,7 @@ def dropping(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def about_job(job: JobReport, predicate: str) -> Finding:
-    """The message begins with the kind and the name of the job, and goes on with `predicate`."""
+    """Build a finding whose message is the kind and the name of the job, followed by `predicate`."""
     return Finding(f"job {job.kind} {job.name}", f"The {job.kind} job {job.name} {predicate}")
 
 
@@ -49,5 +49,8 @@ def _having(trouble: JobTrouble, survey: HealthSurvey) -> list[JobReport]:
 
 
 def _reason(text: str) -> str:
-    """Reports for the console and the metrics have no texts."""
+    """Return a job's reason without its full stop, or a pointer to SHOW JOBS if the reason is empty.
+
+    The reports for the console and the metrics leave such texts out.
+    """
     return text.rstrip(".") or "SHOW JOBS has the reason"

@@ -1,4 +1,7 @@
-"""Why a change of nodes or replicas waits. Each one waits until the new members of groups have caught up."""
+"""Health checks that explain why a change of nodes or of the replica count is waiting.
+
+Every such change waits until the new members of the groups (the learners) have caught up.
+"""
 
 from collections.abc import Iterator
 
@@ -37,5 +40,8 @@ def waiting(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _groups_that_await(survey: HealthSurvey, node: NodeId) -> list[GroupSurvey]:
-    """The data groups with this learner. `node_joining_or_leaving` tells of a learner of the meta group."""
+    """Return the data groups in which this node is a learner.
+
+    A learner of the meta group is reported by `node_joining_or_leaving` instead.
+    """
     return [group for group in survey.needed_groups if group.header is not None and node in group.learners]

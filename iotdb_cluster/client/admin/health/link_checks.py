@@ -1,4 +1,4 @@
-"""Links between nodes that drop large packets, or are slow."""
+"""Health checks for network links between nodes that drop large packets or are slow."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -12,10 +12,10 @@ from iotdb_cluster.types.status.report import LinkReport
 
 SLOW_KBIT = 10_000
 ROUND_TRIPS_IN_ELECTION = 10
-"""A link is slow if the longest election timeout has no room for so many round trips."""
+"""The number of round trips that must fit into the longest election timeout, or else the link counts as slow."""
 
 Links = Mapping[frozenset[NodeId], LinkReport]
-"""Measurements by the two ends of their link."""
+"""Link measurements, keyed by the two nodes at the ends of the link."""
 
 
 def drops_packets(survey: HealthSurvey) -> Iterator[Finding]:
@@ -30,7 +30,10 @@ def drops_packets(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def has_dropping_link(survey: HealthSurvey, node: NodeId) -> bool:
-    """Such a node may look silent or cut off, but this problem names the cause."""
+    """Tell whether one of the node's links drops large packets.
+
+    Such a node may look silent or cut off, but the problem `link_drops_packets` names the real cause.
+    """
     return any(node in ends for ends in _dropping_links(survey))
 
 
@@ -81,7 +84,10 @@ def _dropping_links(survey: HealthSurvey) -> Links:
 
 
 def _by_common_end(links: Links) -> Iterator[tuple[NodeId, list[NodeId], LinkReport]]:
-    """Nodes with their bad links, and one measurement. The fault is probably where most of the links meet."""
+    """Group the bad links by a node that they share, and yield that node, its peers and one sample measurement.
+
+    The node with the most bad links comes first, because the fault is probably there.
+    """
     left = dict(links)
     while left:
         ((node, _),) = Counter(end for ends in left for end in sorted(ends)).most_common(1)

@@ -1,4 +1,7 @@
-"""What to do about a node that is lost for good. The advice is never a command that the cluster would refuse."""
+"""Builds the advice on what to do about a node that is lost for good.
+
+The advice never suggests a command that the cluster would refuse.
+"""
 
 from iotdb_cluster.client.admin.health import learner_checks, move_checks, series_checks
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
@@ -46,19 +49,22 @@ def remedy_for_loss(survey: HealthSurvey, node: Node) -> str:
 
 
 def removal_command(survey: HealthSurvey, node: Node) -> str:
-    """The command that removes this member and no other one."""
+    """Return the command line that removes this member and no other."""
     choice = f" --identifier {node.identifier}" if survey.others_at(node) else ""
     return f"iotdb-cluster remove {address_text(node.meta_address)}{choice}"
 
 
 def _running_successor(survey: HealthSurvey, node: Node) -> Report | None:
-    """The report of the node that runs at the address of this member, or that has joined to replace it."""
+    """Return the report of the node that runs at this member's address, or that has joined to replace the member."""
     successor = survey.newest.successors.get(node.identifier)
     return survey.answer_at(node) or (None if successor is None else survey.reports.get(successor))
 
 
 def _risk_of_keeping(survey: HealthSurvey, node: Node) -> str:
-    """Say why a dead voter should not stay. Adding a node beside it has not restored the tolerance of failures."""
+    """Explain why a dead voter should be removed soon, or return an empty string if the node is not a voter.
+
+    Merely adding another node does not restore the cluster's fault tolerance.
+    """
     if survey.state_of(node.identifier) != "voter":
         return ""
     voters = {member.identifier for member in survey.members if survey.state_of(member.identifier) == "voter"}
@@ -100,7 +106,10 @@ def remedy_for_lost_majority(survey: HealthSurvey, group: GroupSurvey) -> str:
 
 
 def _is_on_ring(survey: HealthSurvey, node: NodeId) -> bool:
-    """True if the node has its place on the ring and keeps it. A successor gets that place just before its vote."""
+    """Tell whether the node has a place on the ring and is not leaving.
+
+    A replacement node gets its place just before it becomes a voter, so a learner may count, too.
+    """
     state = survey.state_of(node)
     return state == "voter" or (state == "learner" and node in survey.newest.slots)
 
@@ -110,7 +119,10 @@ def _staying(survey: HealthSurvey) -> list[NodeId]:
 
 
 def group_without_majority(survey: HealthSurvey, node: NodeId) -> str | None:
-    """A group that needs a majority for the removal, and lacks it. The leader's rule is in `metagroup.majorities`."""
+    """Return the name of a group that lacks the majority needed to remove this node, or None.
+
+    The leader's version of this rule is in `metagroup.majorities`.
+    """
     others = [each for each in _staying(survey) if each != node]
     replica_num = survey.newest.replica_num or 1
     # A node that refuses this tool may well respond to the others.

@@ -1,4 +1,4 @@
-"""Problems of moves."""
+"""The health check for moves, which transfer slots and their data from one data group to another."""
 
 from collections.abc import Iterator, Mapping
 
@@ -9,7 +9,7 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import MoveReport, group_name
 
 STUCK_MS = 60_000
-"""A move is stuck if no node has seen progress for this long. Its size and its age do not matter."""
+"""The time without progress on any node after which a move counts as stuck, whatever its size and age."""
 
 _EFFECTS = {
     "fenced": "Writes to its data wait. ",
@@ -34,14 +34,21 @@ def stuck(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _waits_for_memory(survey: HealthSurvey, move: MoveReport) -> bool:
-    """`series_do_not_fit` tells of that. A fault would hold up the restart that ends the wait."""
+    """Tell whether a move waits because a receiving node lacks the memory for the new series.
+
+    The warning `series_do_not_fit` reports that case. Reporting it as a fault would hold up the restart that ends the
+    wait.
+    """
     gaining = set(_voters(survey, move.target)) - set(_voters(survey, move.source))
     is_short = any(report.needed_series_bytes for node, report in survey.reports.items() if node in gaining)
     return is_short and move.state == "copying"
 
 
 def _may_progress_unseen(survey: HealthSurvey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> bool:
-    """Nodes of 0.3 and earlier show that they copy, but not that they prepare the files of a source."""
+    """Tell whether a move may be making progress on an older node that does not report its idle time.
+
+    Nodes of 0.3 and earlier show that they are copying, but not that they are preparing the files of the source group.
+    """
     older = [node for node, view in views.items() if view.idle_ms is None]
     if any(each.bytes_per_second for node in older for each in survey.reports[node].moves):
         return True

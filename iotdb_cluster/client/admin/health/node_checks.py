@@ -1,4 +1,4 @@
-"""Problems of single nodes."""
+"""Health checks for individual nodes."""
 
 from collections.abc import Iterator
 
@@ -19,7 +19,11 @@ RENEW_DAYS = 30
 # -- members that do not take part
 
 _UNLESS_RESCUED = "But if that cluster was restored from the data of this one, stop this one's nodes instead."
-"""A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members."""
+"""A caveat for the advice about a node of another cluster.
+
+A node that survived the loss of a majority sees the rescued cluster at the addresses of its old members, and must not
+be taken for the valid one.
+"""
 
 
 def silent(survey: HealthSurvey) -> Iterator[Finding]:
@@ -65,7 +69,10 @@ def of_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _other_cluster_at(survey: HealthSurvey, member: Node) -> str | None:
-    """The other cluster that a node has heard at the address of a member, unless something responds there now."""
+    """Return the ID of a foreign cluster that some node has heard from at this member's address.
+
+    Return None if there is no such cluster, or if a node responds at that address now.
+    """
     if survey.answer_at(member) is not None:
         return None
     heard = (report.foreign_members.get(member.identifier) for report in survey.reports.values())
@@ -73,7 +80,11 @@ def _other_cluster_at(survey: HealthSurvey, member: Node) -> str | None:
 
 
 def called_by_other_cluster(survey: HealthSurvey) -> Iterator[Finding]:
-    """The other side of `of_other_cluster`. Without it, a second cluster would look healthy to its own clients."""
+    """Report the nodes that another cluster calls as if they were its members.
+
+    This is the counterpart of `of_other_cluster`. Without this check, a second cluster would look healthy to its own
+    clients.
+    """
     for report in survey.reports.values():
         if report.called_by:
             callers = ", ".join(address_text(each.node.meta_address) for each in report.called_by)
@@ -102,7 +113,7 @@ def emptied(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _stranger_at(survey: HealthSurvey, member: Node) -> Report | None:
-    """The report of a node that runs at the address of a member, but has never been in this cluster."""
+    """Return the report of a node that runs at this member's address but has never been in this cluster, or None."""
     answer = survey.answer_at(member)
     if answer is None or answer.node.identifier in survey.reports or answer.cluster_id == survey.newest.cluster_id:
         return None
@@ -145,7 +156,7 @@ def _is_unfit(survey: HealthSurvey, node: NodeId) -> bool:
 
 
 def regressed_groups(survey: HealthSurvey, node: NodeId) -> list[str]:
-    """The names of the groups whose leader has found that this node lost acknowledged entries."""
+    """Return the names of the groups whose leader has found that this node lost acknowledged entries."""
     return [
         group_name(header)
         for header, group in survey.groups.items()
@@ -224,7 +235,9 @@ def _replaced_by(survey: HealthSurvey, node: NodeId) -> list[NodeId]:
 
 
 def _awaited(survey: HealthSurvey, changing: NodeId) -> str:
-    """A change of members waits for every node that is to join a group, so a silent member can hold it up.
+    """Return a sentence that names the silent members for which a membership change may wait, or an empty string.
+
+    A change waits for every node that is to join a group, so a silent member can hold it up.
 
     The exceptions are the members that leave, and those that the `changing` node replaces.
     """
@@ -246,7 +259,10 @@ _PROCESSES = {
     "gateway": ("a gateway", "HTTP", " Another program may have http_port."),
     "standard_sql": ("an SQL process", "standard SQL", ""),
 }
-"""By the name in a report: the name for people, what the process serves, and the usual cause of failed starts."""
+"""The helper processes of a node, keyed by their name in a report.
+
+Each value holds the name to display, what the process serves, and the usual cause of a failed start.
+"""
 
 
 def overloaded(survey: HealthSurvey) -> Iterator[Finding]:

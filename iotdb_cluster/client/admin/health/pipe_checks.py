@@ -1,4 +1,7 @@
-"""Problems of pipes, at their edge and at their centre. A sender that is silent or waits is a problem of its job."""
+"""Health checks for pipes, which replicate data from an edge cluster to a central one.
+
+The checks run at both ends. A sender that is silent or waiting is reported by `job_checks` instead.
+"""
 
 from collections.abc import Iterator
 
@@ -9,7 +12,7 @@ from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import PipeReport
 
 LAG_MAX_S = 600
-"""A pipe lags if it is behind by so much more than two of its intervals."""
+"""How far a pipe may be behind, on top of two of its intervals, before it counts as lagging."""
 
 
 def lagging(survey: HealthSurvey) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""What is wrong in a cluster, and what to do about it."""
+"""The types that describe a problem in a cluster and its remedy, and helpers for writing the messages."""
 
 from dataclasses import dataclass
 from datetime import UTC
@@ -13,7 +13,7 @@ from iotdb_cluster.types.status.report import Report, group_name
 
 class Severity(StrEnum):
     FAULT = "fault"
-    """A node, a group or a move does not do its work. Stopping a further node now is not safe."""
+    """A node, a group or a move is not working. It is not safe to stop another node now."""
     WARNING = "warning"
     """The cluster does its work, but something needs attention."""
 
@@ -21,19 +21,19 @@ class Severity(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Problem:
     kind: str
-    """Scripts and alerts rely on it, so it never changes."""
+    """The name of this kind of problem, such as `node_silent`. Scripts and alerts rely on it, so it never changes."""
     severity: Severity
     subject: str
-    """`cluster`, `node ADDRESS`, `group NAME`, `move NUMBER`, `query NAME` or `job KIND NAME`.
+    """What is affected: `cluster`, `node ADDRESS`, `group NAME`, `move NUMBER`, `query NAME` or `job KIND NAME`.
 
-    It is a label of the metrics, which need no login.
+    The subject appears as a label in the metrics, which anyone can read without a login.
     """
     message: str
     """The cause, the values and the remedy, in sentences that can stand without the subject."""
 
 
 class Finding(NamedTuple):
-    """What a check has found. The table of checks adds the kind and the severity."""
+    """The subject and the message of a problem that a check has found. `CHECKS` adds the kind and the severity."""
 
     subject: str
     message: str
@@ -44,24 +44,24 @@ def about_cluster(message: str) -> Finding:
 
 
 def about_node(node: Node, predicate: str) -> Finding:
-    """The message begins with the address of the node, and goes on with `predicate`."""
+    """Build a finding whose message is the address of the node, followed by `predicate`."""
     address = address_text(node.meta_address)
     return Finding(f"node {address}", f"{address} {predicate}")
 
 
 def about_group(header: NodeId | None, predicate: str) -> Finding:
-    """The message begins with the name of the group, and goes on with `predicate`."""
+    """Build a finding whose message is the name of the group, followed by `predicate`."""
     name = group_name(header)
     return Finding(f"group {name}", f"The group '{name}' {predicate}")
 
 
 def about_query(name: str, predicate: str) -> Finding:
-    """The message begins with the name of the continuous query, and goes on with `predicate`."""
+    """Build a finding whose message is the name of the continuous query, followed by `predicate`."""
     return Finding(f"query {name}", f"The continuous query {name} {predicate}")
 
 
 def duration_text(seconds: float) -> str:
-    """`45 s`, `12 min`, `5 h` or `3 days`."""
+    """Format a duration in a suitable unit, as in `45 s`, `12 min`, `5 h` or `3 days`."""
     for unit, length_s in (("days", 86_400), ("h", 3_600), ("min", 60)):
         if seconds >= 2 * length_s:
             return f"{seconds // length_s:.0f} {unit}"

@@ -1,8 +1,9 @@
 """Finds groups that commit nothing and replicas that stay behind, by comparing surveys over time.
 
-Reports are taken one after the other while clients write, so their indexes differ in a healthy cluster, too. And a
-group without a leader may just hold an election. So each group and each voter gets a goal, an index that it must reach
-in time. This needs only the indexes that nodes of every release report.
+A single survey is not enough. Reports are collected at slightly different moments while clients write, so their log
+indexes differ even in a healthy cluster, and a group without a leader may simply be holding an election. So each group
+and each voter gets a goal, which is a log index that it must reach in time. This method needs only the indexes that
+nodes of every release report.
 """
 
 import threading
@@ -13,16 +14,16 @@ from iotdb_cluster.client.admin.health.survey import GroupSurvey, HealthSurvey
 from iotdb_cluster.types.identity import LogIndex, NodeId
 
 PATIENCE_S = 5.0
-"""The time to reach a goal, unless elections may take longer."""
+"""The time that a group or a voter has to reach its goal. It is extended if elections may take longer."""
 ELECTIONS = 3
-"""So many election timeouts may pass until there is a leader, because votes may split."""
+"""The number of election timeouts that a group may need to elect a leader, because votes may split."""
 
 
 class _Key(NamedTuple):
     cluster_id: str | None
     header: NodeId | None
     voter: NodeId | None
-    """None for the group as a whole."""
+    """The voter that the goal applies to, or None for the group as a whole."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +31,11 @@ class _Goal:
     index: LogIndex
     since_s: float
     has_met_one: bool
-    """The group or voter has reached this goal or an earlier one, so it was seen to work."""
+    """True if the group or voter has reached this goal or an earlier one, which shows that it works."""
 
 
 class ProgressWatch:
-    """Follows one cluster. Thread-safe."""
+    """A tracker of whether the groups and voters of one cluster make progress between surveys. It is thread-safe."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
@@ -43,7 +44,7 @@ class ProgressWatch:
         """True if only a later survey can tell whether some group or voter works."""
 
     def note(self, survey: HealthSurvey, now_s: float) -> HealthSurvey:
-        """Return the survey with the groups and voters that have missed their goals."""
+        """Record a survey, and return a copy that lists the groups and voters that have missed their goals."""
         longest_election_ms = max((each.election_timeout_ms for each in survey.reports.values()), default=0)
         patience_s = max(PATIENCE_S, ELECTIONS * longest_election_ms / 1000)
         with self._guard:
@@ -84,7 +85,7 @@ class ProgressWatch:
         return goals
 
     def _next_goal(self, key: _Key, reached: LogIndex, wanted: LogIndex, now_s: float) -> _Goal:
-        """A goal stays until it is reached. Then `wanted` is the next one."""
+        """Return the goal of a group or voter: its previous goal until that is reached, and then the index `wanted`."""
         last = self._goals.get(key)
         if reached >= wanted or (last is not None and reached >= last.index):
             return _Goal(wanted, now_s, has_met_one=True)

@@ -1,4 +1,4 @@
-"""Problems of continuous queries."""
+"""Health checks for continuous queries."""
 
 from collections.abc import Iterator
 
@@ -7,7 +7,7 @@ from iotdb_cluster.client.admin.health.survey import HealthSurvey
 from iotdb_cluster.types.messages.wording import counted
 
 BUSY_MAX_S = 600
-"""A query lags if it has had due work for so long without catching up."""
+"""How long a continuous query may have work due without catching up before it counts as lagging."""
 
 
 def failing(survey: HealthSurvey) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Replicas that have other points than they must have."""
+"""Health checks for replicas of one group that hold different points."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,7 @@
-"""Problems after all machines were put back to snapshots (docs/vm-snapshots.md, "All machines go back")."""
+"""Health checks for the problems that follow a rollback of all machines to VM snapshots.
+
+See docs/vm-snapshots.md, "All machines go back".
+"""
 
 from collections.abc import Iterator
 

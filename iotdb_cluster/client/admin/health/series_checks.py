@@ -1,4 +1,4 @@
-"""Series that fill the memory of a node, and the paths that have most of them."""
+"""Health checks for series that fill a node's memory. The messages name the paths that have the most series."""
 
 from collections.abc import Iterator
 from math import ceil
@@ -11,7 +11,11 @@ from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
 _WARNING_SHARE = 0.5
 
 _FULL_SHARE = 0.98
-"""A leader knows the room of the other members only roughly, so it may begin to refuse a little below their limit."""
+"""The share of the series memory limit from which a node counts as full.
+
+A leader knows the free memory of the other members only roughly, so it may begin to refuse new series a little below
+their limit.
+"""
 
 _NAMED_SHARE = 0.1
 

@@ -1,4 +1,4 @@
-"""Disks that are full or nearly so, and the deleted points that still take space there."""
+"""Health checks for disks that are full or nearly full, with advice on deleted points that still take up space."""
 
 from collections.abc import Iterator, Mapping
 from math import ceil
@@ -15,7 +15,10 @@ _REMEDY = (
     'the raw points (docs/failures.md, "A full disk").'
 )
 _NOTABLE_DELAY_MS = 3_600_000
-"""If expiry is less far behind the clock, a TTL frees about as much as its author expects."""
+"""The lag of expiry behind the clock from which the advice mentions it.
+
+With a smaller lag, a TTL frees about as much space as the operator expects.
+"""
 
 
 def full(survey: HealthSurvey) -> Iterator[Finding]:
@@ -47,7 +50,10 @@ def _room(report: Report, survey: HealthSurvey) -> str:
 
 
 def _kept(directories: Mapping[str, DirectorySize]) -> Iterator[str]:
-    """Name the directories that only a person deletes. Their hard links also keep the room of expired files."""
+    """Yield sentences that name the directories which are never deleted automatically, and their sizes.
+
+    The hard links in these directories also keep the space of expired files from being freed.
+    """
     sizes = {name: size for name, size in directories.items() if size != DirectorySize()}
     for name, size in sizes.items():
         text = f"{name}/ in its data directory takes {size_text(size.own_bytes)}"
@@ -59,7 +65,10 @@ def _kept(directories: Mapping[str, DirectorySize]) -> Iterator[str]:
 
 
 def _remedy(cluster: Report) -> Iterator[str]:
-    """A TTL is the only way to free space that neither continuous queries nor pipes follow."""
+    """Yield the advice on how to free disk space.
+
+    It recommends a TTL, because expiry is the only kind of deletion that neither continuous queries nor pipes pass on.
+    """
     yield _REMEDY
     if cluster.clock.ahead_ms > _NOTABLE_DELAY_MS:
         delay = duration_text(cluster.clock.ahead_ms / 1_000)
@@ -77,7 +86,10 @@ def _remedy(cluster: Report) -> Iterator[str]:
 
 
 def _is_pending(space: WaitingSpace) -> bool:
-    """A TTL always leaves some points that no flush has counted. They are no reason to wait."""
+    """Tell whether the operator should wait for this space to be freed before deleting more.
+
+    A TTL always leaves some points that no flush has counted yet, and those are no reason to wait.
+    """
     return space.wait in (Wait.ROOM, Wait.LOG) or (space.wait != Wait.SCATTERED and space.size_bytes >= MIB)
 
 

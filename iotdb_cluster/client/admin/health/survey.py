@@ -1,4 +1,4 @@
-"""The reports of a cluster's nodes at one time, arranged for the checks and for `status`."""
+"""Collects the reports of all nodes into a survey, which is the input of the health checks and of `status`."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -31,19 +31,19 @@ class GroupSurvey:
 
     @property
     def leader(self) -> NodeId | None:
-        """The leader of the highest term, if a member knows it."""
+        """Return the leader of the highest term, or None if no responding member knows it."""
         named = (view.leader for view in self.views.values() if view.term == self.term)
         return next((leader for leader in named if leader is not None), None)
 
     @property
     def learners(self) -> tuple[NodeId, ...]:
-        """The learners according to the member that knows most."""
+        """Return the learners according to the member with the most recent log."""
         views = sorted(self.views.values(), key=lambda view: (view.commit_index, view.last_index))
         return views[-1].learners if views else ()
 
     @property
     def is_led(self) -> bool:
-        """True if a member says that it leads, or if the leader that the others name cannot be asked.
+        """Tell whether the group has a leader: a member says that it leads, or the named leader cannot be asked.
 
         Followers go on naming a leader that has stepped down, until their election timeout.
         """
@@ -52,14 +52,17 @@ class GroupSurvey:
 
     @property
     def uncommitted(self) -> int:
-        """The entries that wait in the log of the leader; 0 if no leader responds."""
+        """Return the number of uncommitted entries in the leader's log, or 0 if no leader responds."""
         leading = [view for view in self.views.values() if view.role == "leader"]
         return max(0, max(leading, key=lambda view: view.term).last_index - self.commit) if leading else 0
 
 
 @dataclass(frozen=True)
 class HealthSurvey:
-    """The first of the `answers` that knows its cluster decides which cluster is meant.
+    """The reports of a cluster's nodes at one moment, with the facts that the health checks derive from them.
+
+    `answers` may include reports from nodes of other clusters. The first report that has a cluster ID decides which
+    cluster the survey describes.
 
     One survey cannot tell an election from an outage, or a busy replica from one that is behind. `ProgressWatch`
     compares surveys, and fills in `stalled_s` and `behind_s`.
@@ -69,13 +72,13 @@ class HealthSurvey:
     refusals: Mapping[Address, str] = field(default_factory=dict)
     """Why the request for a report has failed at a meta port, if a cause is known, such as TLS or a failed look-up."""
     stalled_s: Mapping[NodeId | None, float] = field(default_factory=dict)
-    """The groups that have committed nothing for too long, by header, and for how long at least."""
+    """The groups that have committed nothing for too long: by header, a lower bound on how long."""
     behind_s: Mapping[tuple[NodeId | None, NodeId], float] = field(default_factory=dict)
-    """The voters that are behind their group for too long, by header and node, and for how long at least."""
+    """The voters that have lagged behind their group for too long: by header and node, a lower bound on how long."""
 
     @cached_property
     def newest(self) -> Report:
-        """The report with the newest meta log. It decides who is a member."""
+        """Return the report with the newest meta log. That report decides which nodes count as members."""
         first = next((each for each in self.answers if each.cluster_id is not None), None)
         if first is None:
             return self.answers[0]
@@ -87,29 +90,29 @@ class HealthSurvey:
 
     @cached_property
     def reports(self) -> dict[NodeId, Report]:
-        """The reports of the members that respond, in the order of `members`."""
+        """Return the reports of the members that respond, in the order of `members`."""
         own = {each.node: each for each in self.answers if each.cluster_id in (None, self.newest.cluster_id)}
         return {member.identifier: own[member] for member in self.members if member in own}
 
     @property
     def silent(self) -> list[Node]:
-        """The members without a report."""
+        """Return the members from which there is no report."""
         return [member for member in self.members if member.identifier not in self.reports]
 
     def answer_at(self, member: Node) -> Report | None:
-        """The report of whatever node runs at the address of a member."""
+        """Return the report of whichever node runs at this member's address, even if it is a different node."""
         return next((each for each in self.answers if each.node.meta_address == member.meta_address), None)
 
     def state_of(self, node: NodeId) -> str:
-        """`joining`, `learner`, `voter` or `leaving`."""
+        """Return a member's state in the meta group: `joining`, `learner`, `voter` or `leaving`."""
         return self.newest.states.get(node, "voter")
 
     def silent_ms(self, node: NodeId) -> int | None:
-        """The time since a member answered the leader of the meta group; None if that is not known."""
+        """Return the time since a member last responded to the leader of the meta group, or None if it is unknown."""
         return next((report.silent_ms for report in self.reports.values() if report.silent_ms), {}).get(node)
 
     def addresses_of(self, nodes: Iterable[NodeId]) -> str:
-        """The meta addresses of these nodes, for a message.
+        """Format the meta addresses of these nodes as a comma-separated list for a message.
 
         A node and its successor may share an address. That address is listed once if both are meant, and otherwise
         with the identifier of the one that is.
@@ -126,11 +129,11 @@ class HealthSurvey:
         return ", ".join(dict.fromkeys(map(name_of, meant)))
 
     def others_at(self, member: Node) -> list[Node]:
-        """The other members with the address of this one. At most one of them all can run."""
+        """Return the other members that have this member's address. At most one node can run at an address."""
         return [other for other in self.members if other != member and other.meta_address == member.meta_address]
 
     def startable(self, nodes: Iterable[NodeId]) -> list[NodeId]:
-        """Those of these members that do not respond, except the ones whose address another member has taken over."""
+        """Return the given members that do not respond, except those whose address another member has taken over."""
         wanted = set(nodes)
         return [
             member.identifier
@@ -140,12 +143,12 @@ class HealthSurvey:
         ]
 
     def was_removed(self, node: NodeId) -> bool:
-        """True if a member remembers this node, and knows that the cluster has removed it."""
+        """Tell whether some member remembers that the cluster has removed this node."""
         return any(removed.identifier == node for report in self.reports.values() for removed in report.removed_members)
 
     @cached_property
     def groups(self) -> dict[NodeId | None, GroupSurvey]:
-        """Every group that a report or the partition table names: the meta group, then data groups by header."""
+        """Return every group that a report or the partition table names: the meta group, then data groups by header."""
         views: dict[NodeId | None, dict[NodeId, GroupReport]] = {header: {} for header in self.newest.slots}
         for node, report in sorted(self.reports.items()):
             for view in report.groups:
@@ -154,7 +157,9 @@ class HealthSurvey:
         return {header: GroupSurvey(header, views[header], self._voters(header, views[header])) for header in headers}
 
     def _voters(self, header: NodeId | None, views: Mapping[NodeId, GroupReport]) -> tuple[NodeId, ...]:
-        """The voters according to the member that knows most, or else according to the meta log."""
+        """Return a group's voters according to the member with the most recent log, or else according to
+        the meta log.
+        """
         informed = [view for view in views.values() if view.members]
         if informed:
             return max(informed, key=lambda view: (view.commit_index, view.last_index)).members
@@ -162,7 +167,11 @@ class HealthSurvey:
 
     @property
     def needed_groups(self) -> list[GroupSurvey]:
-        """The groups that must work. The group of a header that has left, or has only to leave, ends soon."""
+        """Return the groups that must work for the cluster to be healthy.
+
+        A data group is left out if its header node has left, or is leaving and owns no more slots, because such a group
+        is about to be dissolved.
+        """
         if self.awaits_bootstrap:
             return []
         headers = {header for header, slots in self.newest.slots.items() if slots or self.state_of(header) != "leaving"}
@@ -170,11 +179,11 @@ class HealthSurvey:
 
     @property
     def leftover_groups(self) -> set[NodeId]:
-        """The groups that keep a dropped database, because it may hold rows of a living one."""
+        """Return the groups that keep a dropped database, because it may hold rows of a database that still exists."""
         return {header for report in self.reports.values() for header in report.leftover_groups}
 
     def has_lost_majority(self, group: GroupSurvey) -> bool:
-        """True if the group has no leader, and too few of its voters respond to elect one."""
+        """Tell whether the group has no leader, and too few of its voters respond to elect one."""
         silent = {member.identifier for member in self.silent}.intersection(group.voters)
         return not group.is_led and bool(silent) and 2 * len(silent) >= len(group.voters)
 
@@ -183,22 +192,25 @@ class HealthSurvey:
 
     @property
     def lacks_quorum(self) -> bool:
-        """True if the meta group commits nothing."""
+        """Tell whether the meta group is unable to commit."""
         return None in self.groups and self.is_stalled(self.groups[None])
 
     @property
     def awaits_bootstrap(self) -> bool:
-        """True if the node has never had a cluster. A restarted one is blind for a while, too, but has its groups."""
+        """Tell whether the surveyed node has never been in a cluster.
+
+        A restarted node also does not know its cluster for a while (it is `blind`), but it still has its groups.
+        """
         return self.newest.blind and (bool(self.newest.waits_for) or not self.newest.groups)
 
     @property
     def format(self) -> int:
-        """The format that the cluster uses."""
+        """Return the format version that the cluster uses."""
         return max(each.cluster_format or min(FORMAT_2, each.newest_format) for each in self._informants)
 
     @property
     def is_upgrading(self) -> bool:
-        """True while a node reads another format than the cluster uses."""
+        """Tell whether the newest format that some node supports differs from the format that the cluster uses."""
         used = self.format
         return not self.newest.blind and any(each.newest_format != used for each in self._informants)
 
@@ -208,16 +220,20 @@ class HealthSurvey:
 
     @property
     def _informants(self) -> list[Report]:
-        """Never empty, even if the only node that responds was removed a moment ago."""
+        """Return the reports of the members, plus the newest report.
+
+        The list is therefore never empty, even if the only responding node was removed a moment ago.
+        """
         return [self.newest, *self.reports.values()]
 
 
 def take_survey(
     first: Report, addresses: Callable[[HealthSurvey], Iterable[Address]], ask: Callable[[Address], Report | None]
 ) -> HealthSurvey:
-    """Ask the other members of the cluster of `first`. `addresses` says where the silent ones of a survey may be.
+    """Build a survey by collecting reports from the other members of the cluster that the report `first` describes.
 
-    An answer may name further members or addresses, so this goes on until there is nobody left to ask.
+    `addresses` returns the addresses at which the silent members of a survey may be found. A response may name more
+    members or addresses, so the search continues until there is nobody left to ask.
     """
     survey, asked = HealthSurvey([first]), set[Address]()
     while survey.silent and (new := [address for address in dict.fromkeys(addresses(survey)) if address not in asked]):

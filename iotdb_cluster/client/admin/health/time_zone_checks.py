@@ -1,4 +1,4 @@
-"""Problems of the rules of time zones."""
+"""The health check for nodes whose time zone rules differ."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,11 @@ from iotdb_cluster.zone_rules import UPDATE_ADVICE
 
 
 def rules_outdated(survey: HealthSurvey) -> Iterator[Finding]:
-    """A node is at fault if one with a later version has other rules for a zone that both have used."""
+    """Report the nodes with outdated time zone rules.
+
+    A node is outdated if another node with a later version of the rules has different rules for a time zone that both
+    have used.
+    """
     for report in survey.reports.values():
         newer = [other for other in survey.reports.values() if other.time_zone_version > report.time_zone_version]
         zones = {

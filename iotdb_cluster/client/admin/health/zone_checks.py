@@ -1,4 +1,7 @@
-"""Problems of zones. They are judged by the members that the groups have now, not by the ring."""
+"""Health checks for whether the cluster survives the loss of a zone.
+
+They judge by the current members of the groups, not by the placement that the ring prescribes.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -15,12 +18,15 @@ ZonesByGroup = Mapping[NodeId | None, list[str]]
 
 
 def survives_zone_loss(survey: HealthSurvey) -> bool | None:
-    """True if every group keeps a majority without any one zone. None while the cluster is not known."""
+    """Tell whether every group keeps a majority if any one zone fails. Return None while the cluster is unknown."""
     return None if survey.newest.blind else not _vital(_member_zones(survey))
 
 
 def verdict(survey: HealthSurvey) -> str | None:
-    """One line for `status` and the console. None while the cluster is not known."""
+    """Say in one line, for `status` and the console, whether the cluster survives the loss of a zone.
+
+    Return None while the cluster is unknown.
+    """
     zones, vital = sorted(set(zones_in(survey).values())), _vital(_member_zones(survey))
     if survey.newest.blind:
         return None
@@ -63,12 +69,16 @@ def missing(survey: HealthSurvey) -> Iterator[Finding]:
 
 
 def _has_several_zones(survey: HealthSurvey) -> bool:
-    """A cluster in one zone gets no warning. Otherwise every single node would have one for ever."""
+    """Tell whether the cluster spans more than one zone.
+
+    A cluster in one zone gets no zone warnings, because otherwise every single-node installation would have one
+    forever.
+    """
     return not survey.newest.blind and len(set(zones_in(survey).values())) > 1
 
 
 def _member_zones(survey: HealthSurvey) -> ZonesByGroup:
-    """The zones of the voters of each group, by header. A voter that was removed meanwhile is left out."""
+    """Return the zones of each group's voters, by header. A voter that has been removed meanwhile is left out."""
     zones = zones_in(survey)
     return {group.header: [zones[node] for node in group.voters if node in zones] for group in survey.needed_groups}
 
@@ -78,7 +88,7 @@ def _vital(groups: ZonesByGroup) -> ZonesByGroup:
 
 
 def _sole(survey: HealthSurvey) -> ZonesByGroup:
-    """The data groups whose members are all in one zone, with that zone."""
+    """Return the data groups whose members are all in one zone, each with that zone."""
     groups = _member_zones(survey) if _has_several_zones(survey) else {}
     return {header: members[:1] for header, members in groups.items() if header is not None and len(set(members)) == 1}
 
@@ -88,7 +98,7 @@ def _all(groups: ZonesByGroup) -> set[str]:
 
 
 def _data_in(survey: HealthSurvey, groups: ZonesByGroup) -> str:
-    """Count the data groups, and name their databases as far as the reader may see them."""
+    """Return a phrase that counts these data groups, and names those of their databases that the user may see."""
     paths = sorted(path for path, each in survey.newest.databases.items() if groups.keys() & each.region_bytes.keys())
     more = f" and {len(paths) - DATABASES_NAMED} more" if len(paths) > DATABASES_NAMED else ""
     named = f" (with data of {', '.join(paths[:DATABASES_NAMED])}{more})" if paths else ""

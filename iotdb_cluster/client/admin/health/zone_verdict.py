@@ -1,6 +1,6 @@
-"""Says whether a cluster survives the loss of a zone, and what to do if not (docs/zones.md).
+"""Predicts whether a cluster survives the loss of a zone, and advises what to do if not (docs/zones.md).
 
-`status`, the console, `init`, `add`, `remove` and `replicas` all take their words from here.
+`status`, the console, `init`, `add`, `remove` and `replicas` all take their wording from this module.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,25 +24,28 @@ from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.zones import zone_of
 
 OTHER_REPLICAS = (3, 5)
-"""The numbers of replicas that are advised if they make a ring safe as it is."""
+"""The replica counts to recommend if they let the cluster survive the loss of a zone without a change of nodes."""
 
 TO_ACCEPT = "To accept the risk instead, give all nodes the same zone."
 
 
 def named_zone(survey: HealthSurvey, node: NodeId) -> str:
-    """The setting `zone` of a member. The node itself knows it best: the meta log has it only from format 6 on."""
+    """Return a member's `zone` setting, or an empty string.
+
+    The member's own report is preferred, because the meta log records zones only from format 6 on.
+    """
     own = survey.reports[node].zone if node in survey.reports else None
     return survey.newest.zones.get(node, "") if own is None else own
 
 
 def zones_in(survey: HealthSurvey) -> dict[NodeId, str]:
-    """The zone of each member."""
+    """Return the zone of each member."""
     return {node.identifier: zone_of(named_zone(survey, node.identifier), node.ip) for node in survey.members}
 
 
 @dataclass(frozen=True)
 class ZonePlan:
-    """The ring that a cluster has once its changes are over."""
+    """The ring that a cluster will have after its pending changes, used to judge whether it survives a zone's loss."""
 
     ring: Sequence[Place]
     addresses: Mapping[NodeId, str]
@@ -60,13 +63,13 @@ class ZonePlan:
 
     @classmethod
     def of_seeds(cls, zones: Mapping[str, str], replica_num: int) -> "ZonePlan":
-        """The ring that seed nodes will bootstrap. `zones` has the zone of each, by address."""
+        """Return the ring that these seed nodes will bootstrap. `zones` maps each node's address to its zone."""
         ranges = seed_ranges(list(zones.values()), replica_num)
         addresses = {NodeId(among[at]): address for at, (address, among) in enumerate(zip(zones, ranges, strict=True))}
         return cls([Place(node, zones[address]) for node, address in addresses.items()], addresses, replica_num)
 
     def with_node(self, address: str, zone: str) -> "ZonePlan":
-        """The ring after a node has joined. It replaces a member at its address."""
+        """Return the ring after a node has joined. The new node replaces any member that has the same address."""
         plan = self.without(node for node, other in self.addresses.items() if other == address)
         among = best_range(plan.ring, zone, self.replica_num)
         new = NodeId(among[len(among) // 2])
@@ -85,7 +88,9 @@ class ZonePlan:
         return is_safe(order_of(self.ring), self.replica_num)
 
     def forecast(self) -> list[str]:
-        """The line that a command prints about the cluster after its change. None for a single zone."""
+        """Return the line that a command prints about the zone safety after its change, or no line for a
+        single zone.
+        """
         if len(self.zones) < 2:
             return []
         if self.is_safe:
@@ -95,7 +100,7 @@ class ZonePlan:
         return [f"warning: the cluster will not survive the loss of {any_of(vital)}. {self.remedy()}"]
 
     def remedy(self) -> str:
-        """What makes this ring safe, in sentences."""
+        """Explain, in sentences, which steps would let this ring survive the loss of any zone."""
         order = order_of(self.ring)
         enough = [count for count in OTHER_REPLICAS if count <= len(order) and is_safe(order, count)]
         if LEAST_REPLICAS in enough:
@@ -136,13 +141,13 @@ def _moves(addresses: Sequence[str]) -> str:
 
 
 def is_worth_replacing(survey: HealthSurvey, node: Node) -> bool:
-    """True if the cluster survives the loss of a zone with this node, but not after its removal."""
+    """Tell whether the cluster survives the loss of a zone with this node, but would not after the node's removal."""
     plan = ZonePlan.of_cluster(survey)
     return plan.is_safe and not plan.without([node.identifier]).is_safe
 
 
 def zone_list(zones: Sequence[str]) -> str:
-    """The zones are named, so that a misspelled one shows."""
+    """Format the number of zones and their names. The names are included so that a misspelled zone stands out."""
     return f"{len(zones)} {plural(len(zones), 'zone')} ({', '.join(zones)})"
 
 
