@@ -39,7 +39,10 @@ DecodedMaxOption = Annotated[
 ]
 
 FAILED_AFTER_BACKUP = 3
-"""The exit status that keeps `iotdb-backup.service` from making the same backup again."""
+"""The exit status when the backup was made, but something failed afterwards.
+
+It keeps `iotdb-backup.service` from making the same backup again.
+"""
 
 
 def backup(
@@ -283,7 +286,7 @@ def _report_damage(damaged: Sequence[Corruption]) -> None:
 
 
 def _targets(generation: "BackupGeneration", databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
-    """The path in the cluster for each chosen database of the backup."""
+    """Map each chosen database of the backup to the path that it will have in the cluster."""
     from iotdb_cluster.apps.backup.archive import number_of
 
     paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
@@ -317,7 +320,10 @@ def _restore(
 def _mention_last_copies(
     archive: "Archive", chosen: "BackupGeneration", paths: Sequence[str], bar: "ProgressBar"
 ) -> None:
-    """A nightly backup may have run between the loss of a file and the merge that should bring its rows back."""
+    """Tell the user if an earlier generation has the last copy of rows that the chosen generation has lost.
+
+    A nightly backup may have run between the loss of a file and the merge that should bring its rows back.
+    """
     from iotdb_cluster.apps.backup.archive import number_of
     from iotdb_cluster.apps.backup.last_copies import last_copies
     from iotdb_cluster.apps.backup.parts import losses_in

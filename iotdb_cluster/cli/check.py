@@ -54,10 +54,11 @@ class _MiswrittenFile(Finding):
 
 
 def check_node(directory: Path, only: Container[str] | None = None) -> list[Finding]:
-    """Damage and notes about log, identity, snapshots and data files; raises `CommandRefused`.
+    """Check the log, identity, snapshots and data files of a stopped node, and return the damage and notes found.
 
-    The node must not run, because a half-written record would look like damage.
-    Years of data files take hours. With `only`, those at other paths are not read.
+    The node must not be running, because a half-written record would look like damage. Raises `CommandRefused`.
+
+    Reading years of data files takes hours. If `only` is given, data files at other paths are not read.
     """
     if not any((directory / name).exists() for name in (IDENTITY_FILE, "raft")):
         inside = sorted(str(path.parent) for path in directory.glob(f"*/{IDENTITY_FILE}"))
@@ -94,7 +95,7 @@ def _finding_of(damage: Corruption) -> Finding:
 
 
 def _readable_logs(disk: RealDisk) -> Logs:
-    """Empty if the log is damaged, which `check_directory` reports."""
+    """Return the Raft log of each group, or no logs if the journal is damaged, which `check_directory` reports."""
     try:
         return {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
     except Corruption:
@@ -114,7 +115,10 @@ def _lost_end(disk: RealDisk, logs: Logs) -> Iterator[Finding]:
 
 
 def _upgrade_notes(disk: RealDisk, logs: Logs) -> list[Finding]:
-    """Say if the next start converts the directory. Raises `StartRefused` if it cannot, as that start would."""
+    """Return a note if the next start will convert the directory to a newer format.
+
+    If the conversion is not possible, raise `StartRefused`, as that start would.
+    """
     manifests, identity = read_manifests(disk), IdentityStore(disk).load()
     if identity is None or supports(identity.format, Feature.CONVERTED_DIRECTORIES):
         return []
@@ -123,7 +127,7 @@ def _upgrade_notes(disk: RealDisk, logs: Logs) -> list[Finding]:
 
 
 def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
-    """What to do about the damage that `check_node` has found."""
+    """Return advice on what to do about the damage that `check_node` has found."""
     if _is_unfit(directory):
         return f"do what the line about {IDENTITY_FILE} says"
     paths = [finding.path for finding in findings if finding.is_damage]
@@ -136,7 +140,10 @@ def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
 
 
 def _is_unfit(directory: Path) -> bool:
-    """True if the node has stopped for good. It may hold writes that its replicas lack, and has stored the remedy."""
+    """Tell whether the node has marked itself as unfit to run again.
+
+    Such a node may hold writes that the other replicas lack, and its identity file records the remedy.
+    """
     try:
         identity = IdentityStore(RealDisk(directory, read_only=True)).load()
     except Corruption:
@@ -155,10 +162,10 @@ def _is_only_in_data_files(findings: Sequence[Finding]) -> bool:
 
 
 def set_damaged_aside(directory: Path, findings: Sequence[Finding], given_up: Sequence[str] = ()) -> list[str]:
-    """Let a node go on without its damaged data files, and describe the loss. `findings` are those of `check_node`.
+    """Set a node's damaged data files aside, so that it can run without them, and return lines that describe the loss.
 
-    Raises `CommandRefused` if other nodes may have the points, unless `given_up` names the files. It changes nothing if
-    the node would not start anyway.
+    `findings` is the result of `check_node`. Raises `CommandRefused` if other nodes may have the points, unless
+    `given_up` names the files. Nothing is changed if the node would not start anyway.
     """
     damaged = {finding.path for finding in findings if finding.is_damage}
     if intact := sorted(set(given_up) - damaged):

@@ -62,7 +62,7 @@ def status(
 
 
 def _is_terminal() -> bool:
-    """rich would also take a pipe for a terminal if FORCE_COLOR is set."""
+    """Tell whether standard output is a terminal. The check in rich would also accept a pipe if FORCE_COLOR is set."""
     return sys.stdout.isatty()
 
 

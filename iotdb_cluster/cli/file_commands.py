@@ -133,7 +133,10 @@ def read(
 
 @contextmanager
 def resumable(name: str, state: Path) -> Iterator[None]:
-    """Say how to continue if this run leaves a state behind. After Ctrl-C the exit status is 130."""
+    """Wrap an import or export, and say how to resume it if it fails after writing the state file `state`.
+
+    After Ctrl-C, the exit status is 130.
+    """
     before_ns = state.stat().st_mtime_ns if state.exists() else None
     try:
         yield
@@ -146,7 +149,10 @@ def resumable(name: str, state: Path) -> Iterator[None]:
 
 
 def time_named(text: str, zone: tzinfo, precision: Precision) -> int | None:
-    """The time, or None for an empty text; raises `CommandRefused`."""
+    """Parse a time from the command line into a timestamp, or return None for an empty string.
+
+    Raises `CommandRefused`.
+    """
     from iotdb_cluster.apps.import_export.importer.cells.times import parse_time
 
     if not text:

@@ -33,7 +33,7 @@ NOT_COMPARED_STATUS = 2
 
 @dataclass(frozen=True, slots=True)
 class _Login:
-    """How the command reaches the cluster."""
+    """The nodes, credentials and time zone with which the import connects to the cluster."""
 
     node: NodeOption
     user: str
@@ -57,7 +57,7 @@ class _Login:
             return None
 
     def unit_session(self, opened: ExitStack) -> "Session":
-        """Make the session for units, which logs in only if a file states one."""
+        """Create the session that stores units of measurement. It logs in only if a file states a unit."""
         from iotdb_cluster.cli.target import client_nodes
         from iotdb_cluster.client.session import Session
 
@@ -218,7 +218,7 @@ def _import(
 
 
 def _matching_files(pattern: Path) -> list[Path]:
-    """The shells of Windows leave `*.csv` to the program."""
+    """Expand a pattern such as `*.csv` into file paths, because Windows shells leave that to the program."""
     matches = [] if os.path.exists(pattern) else sorted(glob.glob(str(pattern)))
     return [Path(name) for name in matches] or [pattern]
 
@@ -232,7 +232,10 @@ def _check_bad_rows(bad_rows: Path, files: list[Path]) -> None:
 
 @contextmanager
 def _exit_if_not_compared() -> Iterator[None]:
-    """The usual status 1 would say that the files and the cluster differ."""
+    """Turn an error during `--verify` into exit status 2.
+
+    The usual status 1 would mean that the files and the cluster differ.
+    """
     try:
         yield
     except (ClusterError, OSError) as error:

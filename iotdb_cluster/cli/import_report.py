@@ -26,7 +26,10 @@ def show_progress(bar: ProgressBar, step: str, at: Progress) -> None:
 
 
 def describe(layouts: Sequence[Layout]) -> Iterator[str]:
-    """The layouts in lines. Of several files that are read alike, only the first one is described in full."""
+    """Yield lines that describe the detected layout of each file.
+
+    Of several files with the same layout, only the first is described in full.
+    """
     before: list[str] = []
     for layout in (each for each in layouts if each.account):
         span = f"{layout.rows:,} {plural(layout.rows, 'row')} from {layout.first} to {layout.last}"
@@ -95,7 +98,7 @@ def _types(layout: Layout) -> Iterator[str]:
 
 
 def _preview(layout: Layout) -> Iterator[str]:
-    """The first rows, with as many columns as fit."""
+    """Yield a table of the first rows, with as many columns as fit."""
     if not layout.preview:
         return
     time, *series = layout.preview["columns"]

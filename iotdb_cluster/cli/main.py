@@ -42,13 +42,19 @@ def _options(
 
 
 def _widen_ascii_output() -> None:
-    """The locale C cannot print names and values with other letters. UTF-8 can, and leaves ASCII as it is."""
+    """Switch standard output from ASCII to UTF-8.
+
+    In the C locale, names and values with other letters could not be printed. UTF-8 leaves ASCII text as it is.
+    """
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding == "ascii":
         sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
 
 
 def _use_utf_8_on_windows() -> None:
-    """Windows would convert redirected streams by its code page, and change the line ends inside of values."""
+    """Use UTF-8 for redirected standard input and output.
+
+    Windows would otherwise convert these streams by its code page, and change the line endings inside values.
+    """
     if isinstance(sys.stdin, io.TextIOWrapper) and not sys.stdin.isatty():
         sys.stdin.reconfigure(encoding="utf-8-sig", errors="surrogateescape")
     if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.isatty():

@@ -21,7 +21,10 @@ SERIES_NAMED_MAX = 20
 
 
 class MergeCommand:
-    """`targets` has the live database for each database of the backup. The constructor checks, and changes nothing."""
+    """One run of `restore --merge`, which writes the points of a backup into live databases.
+
+    `targets` maps each database of the backup to its live database. The constructor only checks, and changes nothing.
+    """
 
     def __init__(
         self,
@@ -60,7 +63,7 @@ class MergeCommand:
                 )
 
     def run(self, bar: ProgressBar) -> bool:
-        """Returns False if some points do not fit their series."""
+        """Merge each chosen database, and print the counts. Return False if some points do not fit their series."""
         if raw := [self._live[path].path for path in self._chosen if self._is_downsampled_with_ttl(path)]:
             say(
                 f"Note: continuous queries read {', '.join(raw)}, whose points expire. If the raw points had expired, "
@@ -80,13 +83,20 @@ class MergeCommand:
         return is_complete
 
     def _is_downsampled_with_ttl(self, path: str) -> bool:
-        """The backup counts, too, because its queries and its TTL may be created again after the merge."""
+        """Tell whether a database has a TTL and is read by continuous queries, in the cluster or in the backup.
+
+        The backup counts because its queries and its TTL may be created again after the merge.
+        """
         sides = ((self._generation.state, path), (self._state, self._live[path].path))
         is_read = any(state.continuous_queries.readers_of(database) for state, database in sides)
         return is_read and any(has_ttl(state, database) for state, database in sides)
 
     def _expiry(self) -> dict[str, int]:
-        """Older points are not sent. A clock that is ahead must not leave out points that the cluster would take."""
+        """Return the last expired timestamp for each device or pattern with a TTL. Expired points are not sent.
+
+        The current time is capped by the cluster's own, so that a local clock that is ahead does not leave out points
+        that the cluster would accept.
+        """
         state = state_of(self._calls)
         now_ns = time_ns()
         if state.time_base is not None:
@@ -112,7 +122,10 @@ class MergeCommand:
             yield f"{_points(sum(count for _, count in others))} of {len(others):,} more such series {would}skipped"
 
     def _notes(self, path: str) -> Iterator[str]:
-        """A merge sets no TTL, because that would delete live points. A dropped database has lost its own, though."""
+        """Yield a note if the database had a TTL in the backup, but has none now, for example because it was dropped.
+
+        A merge never sets a TTL, because that would delete live points.
+        """
         target = self._live[path].path
         had_ttl = any(is_prefix(path, rule) for rule, _ in self._generation.state.ttls.entries)
         if had_ttl and not any(is_prefix(target, rule) for rule, _ in self._state.ttls.entries):

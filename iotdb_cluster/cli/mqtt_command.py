@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 USER_VARIABLE, PASSWORD_VARIABLE = "IOTDB_BROKER_USER", "IOTDB_BROKER_PASSWORD"
 PORTS = {"mqtt": 1883, "mqtts": 8883}
 WRITE_TIMEOUT_MS = 10_000
-"""One attempt must end well before the broker misses the subscriber."""
+"""The timeout of one write attempt. It must expire well before the broker considers the subscriber gone."""
 
 
 def _option(metavar: str, text: str, **more: Any) -> Any:
@@ -182,7 +182,7 @@ def _subscribe(
 
 
 def _parse_broker(text: str) -> tuple[str, int, bool]:
-    """Host, port, and whether it has TLS."""
+    """Parse a broker URL into its host, its port, and whether it uses TLS."""
     if "@" in text:
         raise CommandRefused(f"the address of the broker has a login: set {USER_VARIABLE} and {PASSWORD_VARIABLE}")
     refusal = CommandRefused(f"{text!r} is no broker: write mqtt://HOST:1883, or mqtts://HOST:8883 for TLS")
@@ -198,6 +198,9 @@ def _parse_broker(text: str) -> tuple[str, int, bool]:
 
 
 def _default_client_id(topics: list[str], prefix: str) -> str:
-    """The same at each start and on each machine. Every broker must accept 23 letters and digits."""
+    """Derive an MQTT client ID from the topics and the prefix.
+
+    The ID is the same at each start and on each machine. It has 23 letters and digits, which every broker must accept.
+    """
     digest = hashlib.sha256("\0".join([prefix, *sorted(topics)]).encode(errors="surrogateescape"))
     return f"iotdb{digest.hexdigest()[:18]}"

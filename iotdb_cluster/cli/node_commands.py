@@ -201,7 +201,10 @@ def _conf_of_this_machine() -> Path:
 
 
 def _existing_conf() -> Path:
-    """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
+    """Find the configuration of this machine's node, preferring one that has been started.
+
+    A clone has a `conf` that may never have been started.
+    """
     from iotdb_cluster.cli.local.single_node import configured_among, has_started
     from iotdb_cluster.cli.target import CONF_DIRECTORIES
 
@@ -518,6 +521,6 @@ def _check_one_of(conf: Path | None, single: bool) -> None:
 
 
 def _replace_process(module: str, *arguments: str) -> NoReturn:
-    """Continue as another program, which does not need the libraries of the commands."""
+    """Replace this process with another module of the project, which does not need the libraries of the CLI."""
     sys.stdout.flush()
     os.execv(sys.executable, command_for(module, *arguments))

@@ -1,4 +1,4 @@
-"""Options that several commands have."""
+"""The options and output helpers that several commands share."""
 
 from pathlib import Path
 from typing import Annotated
@@ -12,7 +12,11 @@ from iotdb_cluster.types.dates.time_zones import normalised
 
 
 def or_from_file(context: typer.Context, option: typer.CallbackParam, value: str) -> str:
-    """The callback of a password's option. If the user gave none, `VARIABLE_FILE` may name a file that has it."""
+    """Return the password that the user gave, or else the content of the file that `VARIABLE_FILE` names.
+
+    This is the Typer callback of password options. `VARIABLE` stands for the option's environment variable. Without
+    such a file, the option's default applies.
+    """
     source = context.get_parameter_source(str(option.name))
     if source is not None and source.name != "DEFAULT":
         return value
@@ -55,7 +59,7 @@ ZoneOption = Annotated[
 
 
 def zone_named(option: str | None) -> str:
-    """The time zone of a command: the one that its option names, or that of this machine. Raises `RequestError`."""
+    """Return the time zone that a command's option names, or else that of this machine. Raises `RequestError`."""
     if option:
         return normalised(option)
     zone = machine_zone()

@@ -25,13 +25,16 @@ if TYPE_CHECKING:
     from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 
 REFUSED_STATUS = 2
-"""The exit status if another start would not help. A service manager should not restart the sender then."""
+"""The exit status if starting again would not help. A service manager should then not restart the sender."""
 _DIFFERENCES_SHOWN = 200
 _OVERWRITE = "If the edge is right, --overwrite DIRECTORY saves what the centre has there, and then replaces it"
 
 
 class _Stopped(BaseException):
-    """A signal has come. It interrupts a call, which may wait long on a dead link."""
+    """The exception that SIGINT or SIGTERM raises in the sender.
+
+    It interrupts the current call, which might otherwise wait a long time on a dead link.
+    """
 
 
 def _option(metavar: str, text: str, *names: str, **more: Any) -> Any:
@@ -139,7 +142,10 @@ def _pipe_options(
 
 
 def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None, *, is_wanted: bool) -> dict[str, Any]:
-    """The arguments for the centre's session. The flags and variables for TLS without "to" are those of the edge."""
+    """Return the TLS arguments for the session with the centre.
+
+    They come from the `--to-...` options. The TLS flags and variables without "to" apply to the edge.
+    """
     from iotdb_cluster.tls import Certificates
 
     has_tls = is_wanted or any((ca_file, cert_file, key_file))
@@ -150,7 +156,10 @@ def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None
 
 @contextmanager
 def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedValues | None]":
-    """The user learns what was saved, however the sender ends."""
+    """Provide the store in which `--overwrite` saves the centre's values, or None if there is no directory.
+
+    On exit, tell the user what was saved, however the sender has ended.
+    """
     from iotdb_cluster.apps.pipe.saved_values import SavedValues
 
     if directory is None:
@@ -167,7 +176,10 @@ def _saving_in(directory: Path | None, centre: "PipeClient") -> "Iterator[SavedV
 
 @contextmanager
 def _exit_if_refused() -> Iterator[None]:
-    """The usual status 1 would say that the sides differ, or that another start may help."""
+    """Turn a `ClusterError` into a message and exit status 2.
+
+    The usual status 1 would mean that the two sides differ, or that starting again may help.
+    """
     try:
         yield
     except ClusterError as error:
@@ -203,7 +215,7 @@ def _send(centre: "PipeClient", sender: "PipeSender") -> None:
 
 
 def _tell_outcome(centre: "PipeClient", sender: "PipeSender") -> None:
-    """Raises `CommandRefused` if the sides may still differ."""
+    """Print how many points the sender has sent. Raises `CommandRefused` if the two sides may still differ."""
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / KIB
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""

@@ -21,7 +21,7 @@ def argument_name(argument: Any) -> str:
 
 
 def _in_words(text: str) -> str:
-    """Click writes the bounds of a number as `x>=1` or `1<=x<=9`."""
+    """Rewrite Click's notation for the bounds of a number, such as `x>=1` or `1<=x<=9`, in words."""
     text = re.sub(r"\b([\d.]+)<=x<=([\d.]+)", r"from \1 to \2", text)
     return re.sub(r"\bx>=([\d.]+)", r"at least \1", text)
 

@@ -7,7 +7,7 @@ from rich.progress import BarColumn, Progress, Task, TaskProgressColumn, TextCol
 
 
 class ProgressBar:
-    """A bar on standard error, if that is a terminal; a context manager."""
+    """A progress bar on standard error, shown only if that is a terminal. Use it as a context manager."""
 
     def __init__(self) -> None:
         console = Console(stderr=True, soft_wrap=True)
@@ -24,7 +24,7 @@ class ProgressBar:
         self.stop()
 
     def begin(self, what: str, total: int | None) -> None:
-        """The time starts again, because the remaining time depends on this step alone."""
+        """Start a new step. The timer restarts, because the estimate of the remaining time covers only this step."""
         self._bar.reset(self._task, description=what, total=total, note="")
         self._bar.start()
 

@@ -1,4 +1,4 @@
-"""What `backup --from-dir` prints at its end: the losses, and the next steps for a damaged single node."""
+"""The report that `backup --from-dir` prints at the end: the losses, and the next steps for a damaged single node."""
 
 import shlex
 from collections.abc import Sequence
@@ -17,7 +17,10 @@ OF_STOPPED_NODES = (
 
 
 def report_rescue(findings: RescueFindings, made: BackupGeneration, directories: Sequence[Path], dest: str) -> None:
-    """Raises `CommandRefused` if the backup may lack something. So `--keep` then removes no earlier generation."""
+    """Print the losses that a backup of stopped nodes has found, and the next steps.
+
+    If the backup may lack something, raise `CommandRefused`, so that `--keep` removes no earlier generation.
+    """
     say(OF_STOPPED_NODES)
     for loss in findings.losses:
         say(loss)
@@ -36,7 +39,10 @@ def report_rescue(findings: RescueFindings, made: BackupGeneration, directories:
 
 
 def _steps_for_single_node(directory: Path, dest: str, made: BackupGeneration) -> str:
-    """The files stay inside the directory, because it may be a mount point, or hold the configuration."""
+    """Return the instructions for rebuilding a damaged single node from this backup.
+
+    The old files stay inside the data directory, because it may be a mount point or hold the configuration.
+    """
     aside = shlex.quote(str(directory / f"left-{made.name}"))
     own = shlex.join(str(directory / name) for name in OWN_FILES if (directory / name).exists())
     return (

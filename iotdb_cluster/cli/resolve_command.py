@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from iotdb_cluster.apps.disputes.replicas import Dispute, Replicas
 
 SHOWN_DISPUTES = 5
-"""Further disputes are only named."""
+"""The number of disputes that are shown in detail. Any others are only named."""
 
 UNRESOLVED = 3
 """The exit status while replicas differ, or may differ."""
@@ -100,7 +100,10 @@ def _take(replicas: "Replicas", disputes: "Sequence[Dispute]", address: str, tim
 
 
 def _voter_at(address: str, replicas: "Replicas", dispute: "Dispute") -> int:
-    """A dead node and its successor may have one address. The one that responds is meant."""
+    """Return the identifier of the node at this meta address.
+
+    If a dead node and its successor share the address, the one that responds is chosen.
+    """
     from iotdb_cluster.cli.target import address_of
 
     nodes = [node.identifier for node in replicas.state.nodes if node.meta_address == address_of(address)]
@@ -156,7 +159,10 @@ def _lines_of(series: "DifferingSeries", replicas: "Replicas", dispute: "Dispute
 
 
 def _texts_of(point: "DifferingPoint") -> dict[int, str]:
-    """Two kinds of NaN, two types or two long strings can look alike. Then their bits are shown, too."""
+    """Format each node's value of a differing point.
+
+    If different values look alike, as two kinds of NaN, two types or two long strings can, their bits are shown, too.
+    """
     distinct = {value for value in point.values.values() if value is not None}
     look_alike = len({value.text for value in distinct}) < len(distinct)
     texts = {value: f"{value.text} [{value.bits}]" if look_alike else value.text for value in distinct}

@@ -1,4 +1,4 @@
-"""Shows a person whether the cluster needs anything: the verdict and the remedies, then nodes, space and the backup."""
+"""Prints the overview of `iotdb-cluster status`: the verdict and the remedies, then nodes, space and the backup."""
 
 from rich.console import Console
 from rich.markup import escape
@@ -22,7 +22,11 @@ from iotdb_cluster.types.zones import zone_of
 
 
 def show_overview(status: ClusterStatus, console: Console, *, has_notices: bool = True) -> None:
-    """The details have the notices and the format, too."""
+    """Print the verdict, the problems, the nodes and the age of the last backup.
+
+    Pass `has_notices=False` to leave out the notices and the format if `show_details` follows, because it prints them,
+    too.
+    """
     console.print(_verdict(status), soft_wrap=True)
     show_problems(status, console)
     show_refused_writes(status, console)
@@ -73,7 +77,10 @@ def _consequence(status: ClusterStatus) -> str:
 
 
 def _nodes(status: ClusterStatus) -> Table:
-    """People copy addresses and identifiers into other commands, so they are never shortened."""
+    """Build the table of nodes.
+
+    Addresses and identifiers are never shortened, because people copy them into other commands.
+    """
     table = titled_table(f"nodes of cluster {escape(status.cluster_name)}, replicas: {status.replica_num}")
     addresses = [address_text((node.ip, node.meta_port)) for node in status.nodes]
     table.add_column("node", no_wrap=True, min_width=max(map(len, addresses)))

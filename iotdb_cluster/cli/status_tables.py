@@ -1,4 +1,7 @@
-"""Shows the state of a cluster with the details of Raft. Scripts read these lines, so their words and order stay."""
+"""Prints the detailed form of `iotdb-cluster status`, including the state of Raft.
+
+Scripts read these lines, so their wording and order must not change.
+"""
 
 from datetime import UTC, datetime, timedelta
 from math import ceil
@@ -22,12 +25,15 @@ from iotdb_cluster.types.zones import zone_of
 
 DATABASES_SHOWN = 10
 UNPREPARED_FILES_SHOWN = 2_000
-"""The newest files always wait, and a busy plant writes about a thousand a day."""
+"""The number of files waiting for background work from which `status` mentions them.
+
+The newest files always wait, and a busy plant writes about a thousand per day.
+"""
 COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """The details, and then the problems."""
+    """Print the details of the cluster, and then its problems."""
     show_details(status, console, asked)
     show_refused_writes(status, console)
     show_problems(status, console)
@@ -36,7 +42,7 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
 
 
 def show_details(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """A summary, and tables of nodes, groups, databases, moves and copies."""
+    """Print a summary, and tables of nodes, groups, databases, moves and copies."""
     if status.table_version is None:
         console.print(f"cluster [bold]{escape(status.cluster_name)}[/] is unavailable, as {address_text(asked)} says")
         return
@@ -82,7 +88,7 @@ def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> No
 
 
 def show_notices(status: ClusterStatus, console: Console) -> None:
-    """What is no problem, but good to know."""
+    """Print the facts that are worth knowing but are not problems."""
     if status.expiry_delay_s:
         delay = duration_text(status.expiry_delay_s)
         console.print(f"expiry is {delay} behind the clock, after a shutdown or a jump")
@@ -107,7 +113,7 @@ def show_notices(status: ClusterStatus, console: Console) -> None:
 
 
 def _comparison_text(status: ClusterStatus) -> str:
-    """What holds for all groups together."""
+    """Summarize the latest replica comparisons of all data groups in one line."""
     made = [comparison for comparison in status.comparisons.values() if comparison is not None]
     if missing := len(status.comparisons) - len(made):
         groups = f" in {counted(missing, 'data group')}" if made else ""
@@ -159,7 +165,7 @@ def _nodes(status: ClusterStatus) -> Table:
 
 
 def node_state(node: NodeStatus) -> str:
-    """Alive, or silent since when; and its part in the meta group if it is not a voter."""
+    """Describe whether a node is alive or since when it has been silent, and its state if it is not a voter."""
     part = "" if node.state == "voter" else f", {node.state}"
     if node.alive:
         return f"[green]alive[/]{part}"
@@ -204,7 +210,10 @@ def copies_table(status: ClusterStatus) -> Table:
 
 
 def _missing_room(missing_bytes: int) -> str:
-    """In the units of the settings, like the problems that name this room."""
+    """Return a note on the disk space that a copy lacks, or an empty string.
+
+    The note uses the same unit as the settings and the problem messages.
+    """
     return f"; [red]lacks {ceil(missing_bytes / MIB)} MB of free space[/]" if missing_bytes else ""
 
 
@@ -215,7 +224,7 @@ def _applied(group: GroupStatus) -> str:
 
 
 def _databases(status: ClusterStatus) -> Table:
-    """The largest databases."""
+    """Build the table of the largest databases."""
     found = sorted(status.databases.items(), key=lambda pair: -sum(pair[1].region_bytes.values()))
     title = "databases" if len(found) <= DATABASES_SHOWN else f"the largest of {len(found)} databases"
     table = titled_table(title, Column("database", overflow="fold"), *number_columns("MB", "MB to move"), "regions")

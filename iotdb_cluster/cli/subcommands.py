@@ -20,11 +20,11 @@ class Kind(Enum):
     """Where the options of a subcommand come from."""
 
     LOCAL = auto()
-    """It has only the options of its function."""
+    """The subcommand has only the options of its function."""
     CLIENT = auto()
-    """It connects to a cluster, so it also has the options for TLS."""
+    """The subcommand connects to a cluster, so it also has the options for TLS."""
     PROGRAM = auto()
-    """It starts a program of its own, which parses the options."""
+    """The subcommand starts a separate program, which parses the options."""
 
 
 class Subcommand(NamedTuple):
@@ -32,7 +32,7 @@ class Subcommand(NamedTuple):
 
     kind: Kind
     function: str
-    """`module:name`, within this package."""
+    """The function that implements the subcommand, as `module:name` within this package."""
     summary: str
     """The first line of the function's docstring, for the list of commands. A test compares the two."""
 
@@ -113,12 +113,12 @@ _GROUPS = {
         ),
     },
 }
-"""By their headings in `--help`."""
+"""The subcommands, grouped by their headings in `--help`."""
 
 SUBCOMMANDS = {name: subcommand for group in _GROUPS.values() for name, subcommand in group.items()}
 
 PORTABLE = ("sql", "import", "export", "read")
-"""These also run on Windows and macOS."""
+"""The subcommands that also run on Windows and macOS."""
 
 
 def _load(name: str) -> Any:
@@ -142,13 +142,16 @@ def _load(name: str) -> Any:
 
 
 class _LoadedOnUse(Mapping[str, Any]):
-    """The parsers of all subcommands, by name."""
+    """The parsers of all subcommands by name, each of which is imported only when it is looked up."""
 
     def __getitem__(self, name: str) -> Any:
         return _load(name)
 
     def get(self, name: str, default: Any = None) -> Any:
-        """Unlike the inherited method, this does not hide a `KeyError` of an import."""
+        """Load the parser of a subcommand, or return `default` for an unknown name.
+
+        Unlike the inherited method, this does not hide a `KeyError` that is raised during an import.
+        """
         return self[name] if name in SUBCOMMANDS else default
 
     def __iter__(self) -> Iterator[str]:
@@ -159,7 +162,7 @@ class _LoadedOnUse(Mapping[str, Any]):
 
 
 class Subcommands(DirectGroup):
-    """Lists the subcommands without importing them.
+    """The top-level command group, which lists the subcommands without importing them.
 
     Some versions of Typer bring their own copy of Click, so Click's types have no name that works in all of them.
     """

@@ -39,13 +39,13 @@ CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), CONFIGURED)
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
-"""How long a person waits for each node to hear that it does not answer."""
+"""The time that a login allows for each node before it tells the user that no node responds."""
 SLOW_LOGIN_MS = 4_000
-"""The time for one more attempt, in case the link is slow."""
+"""The extra time for one more login attempt, in case the link is slow."""
 THIS_NODE = "--node or IOTDB_NODE names its local_client_port (55560 by default)"
 NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
 QUORUM_S = 4.0
-"""An election is over by then."""
+"""How long to wait for a quorum before reporting that there is none. An election is over by then."""
 
 
 def logged_in(
@@ -58,11 +58,14 @@ def logged_in(
     transfers: bool = False,
     **more: Any,
 ) -> "Session":
-    """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
+    """Log in and return the session, or raise `CommandRefused` quickly if no node is serving.
 
-    Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
-    Commands write their own statements in the `dialect` of 2020. Those that run a user's statements pass the option.
-    For a command that `transfers` files, timeouts limit only silence.
+    At a terminal, this prints the node's address. Weak reads work without a quorum, so a missing quorum causes only a
+    warning, unless `needs_quorum` is set.
+
+    The commands' own statements are in the 2020 dialect, which is the default. Commands that run a user's statements
+    pass their `--dialect` option instead. With `transfers`, which is for commands that transfer files, timeouts limit
+    only how long the connection is silent.
     """
     nodes = client_nodes(node)
     session = _session_class(transfers=transfers)(nodes, user, password, dialect=dialect, **more)
@@ -93,14 +96,17 @@ def logged_in(
 
 
 def _session_class(*, transfers: bool) -> "type[Session]":
-    """Import the class only now, because commands without a login do not need numpy and Arrow."""
+    """Import and return the session class.
+
+    The import is deferred, because commands without a login do not need numpy and Arrow.
+    """
     from iotdb_cluster.client.internal_session import InternalSession, TransferSession
 
     return TransferSession if transfers else InternalSession
 
 
 def warn_without_quorum(meta: Address) -> None:
-    """For commands that wait until a majority is back."""
+    """Print a warning if the cluster has no quorum. This is for commands that wait until a majority is back."""
     if not _within_an_election(lambda: ask_quorum(meta) is not None):
         complain(NO_QUORUM)
 
@@ -122,7 +128,9 @@ def _confirms(client_port: Address) -> bool:
 
 
 def client_nodes(node: Sequence[str] | None) -> list[Address]:
-    """The given nodes, or the nodes of the running local cluster, or the configured node."""
+    """Return the client addresses to connect to: those given, or those of the running local cluster, or that of the
+    configured node.
+    """
     settings, local = _this_machine()
     if node:
         return addresses_of(node)
@@ -132,9 +140,11 @@ def client_nodes(node: Sequence[str] | None) -> list[Address]:
 
 
 def meta_node(meta: Sequence[str] | None) -> Address:
-    """The meta port of the same node. Without an option or IOTDB_META, that is a node of IOTDB_NODE.
+    """Return the meta address of the node that an admin command should contact.
 
-    Of several addresses, one that responds is chosen; raises `CommandRefused` if there is none.
+    The first choice is `meta`, from the option or IOTDB_META. Then come the nodes of IOTDB_NODE, the running local
+    cluster, and the configured node. Of several named addresses, one that responds is chosen. Raises `CommandRefused`
+    if there is none.
     """
     from iotdb_cluster.client.admin.status import first_responding, meta_port_behind
 
@@ -154,7 +164,10 @@ def meta_node(meta: Sequence[str] | None) -> Address:
 
 
 def _this_machine() -> tuple[Settings, list["LocalNode"]]:
-    """The configured node and the running local cluster. Connections then use their secrets and certificates."""
+    """Return the settings of the configured node, and the nodes of the running local cluster.
+
+    As a side effect, later connections use their secrets and certificates.
+    """
     if sys.platform != "linux":
         return Settings(), []
     from iotdb_cluster.cli.local.running_clusters import running_nodes  # Other systems cannot import this.
@@ -169,7 +182,7 @@ def _this_machine() -> tuple[Settings, list["LocalNode"]]:
 
 
 def configured_node() -> Settings:
-    """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
+    """Return the settings of this machine's node, or the defaults. Raises `StartRefused` for a bad file."""
     directory = next(iter(configured_among(*CONF_DIRECTORIES)), None)
     if directory is None:
         return Settings()
@@ -179,7 +192,7 @@ def configured_node() -> Settings:
 
 
 def address_of(text: str) -> Address:
-    """Host and port in `HOST:PORT`; raises `CommandRefused`."""
+    """Parse `HOST:PORT` into an address. Raises `CommandRefused`."""
     try:
         return parse_address(text)
     except ValueError as error:
@@ -187,7 +200,7 @@ def address_of(text: str) -> Address:
 
 
 def addresses_of(texts: Sequence[str]) -> list[Address]:
-    """The addresses of an option that may be repeated, and may have commas; raises `CommandRefused`."""
+    """Parse the addresses of an option that may be repeated and may contain commas. Raises `CommandRefused`."""
     try:
         return parse_addresses(texts)
     except ValueError as error:

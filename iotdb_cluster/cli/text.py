@@ -1,4 +1,4 @@
-"""Writes times, values and names for people."""
+"""Formats times, values and column names for display."""
 
 import re
 from collections.abc import Sequence
@@ -10,18 +10,21 @@ from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, path_above
 
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)
-"""The heading of a column: a path, or a function of one."""
+"""Matches a column heading that is the path of a series, or a function of such a path."""
 
 
 class Names(NamedTuple):
-    """Headings without their common path."""
+    """Column headings, split into their common path and the remaining names."""
 
     prefix: str
     names: list[str]
 
 
 def cell_texts(column: pa.ChunkedArray) -> list[str]:
-    """Each value as the shortest text that reads back to it: a FLOAT of 4.4 is `4.4`. A gap is empty."""
+    """Format each value as the shortest string that parses back to it, so that a FLOAT of 4.4 is `4.4`.
+
+    A missing value becomes an empty string.
+    """
     if pa.types.is_timestamp(column.type):
         column = time_texts(column)
     # `fill_null` would make Arrow import pandas, if that is installed.

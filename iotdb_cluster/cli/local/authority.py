@@ -1,4 +1,4 @@
-"""The cluster's own certificate authority: a directory with its certificate and key, and what it has issued."""
+"""The cluster's own certificate authority, which is kept in a directory and issues TLS certificates."""
 
 import ipaddress
 import secrets
@@ -18,16 +18,16 @@ from iotdb_cluster.system.option_defaults import VALID_DAYS
 AUTHORITY_DAYS = 7_300
 
 CLOCK_SKEW = timedelta(days=1)
-"""A certificate is valid for so long before it was issued, because the clocks of machines differ."""
+"""How far a certificate's validity is backdated, because the clocks of machines differ."""
 
 APPLE_MAX_DAYS = 825
-"""Apple's systems refuse a server's certificate that is valid for longer."""
+"""The longest validity that Apple's operating systems accept for a server certificate."""
 
 _PEM = serialization.Encoding.PEM
 
 
 class Authority:
-    """Opens the authority in a directory, or creates it. Raises `CommandRefused`."""
+    """A certificate authority in a directory. The constructor opens or creates it, and raises `CommandRefused`."""
 
     def __init__(self, directory: Path, *, may_create: bool = True) -> None:
         self.ca_file, key_file = directory / "ca.pem", directory / "ca.key"
@@ -49,14 +49,17 @@ class Authority:
         self._certificate = certificate
 
     def is_among(self, trusted: Path) -> bool:
-        """True if a PEM file of trusted authorities has this one."""
+        """Tell whether a PEM file of trusted authorities contains this authority."""
         try:
             return self._certificate in x509.load_pem_x509_certificates(trusted.read_bytes())
         except ValueError as error:
             raise CommandRefused(f"{trusted} holds no certificates in PEM form") from error
 
     def issue(self, directory: Path, *, hosts: Sequence[str] = (), client: str = "", days: int = VALID_DAYS) -> str:
-        """Write the files for a node with these addresses and names, or for a client. Returns a line for the user."""
+        """Issue a certificate for a node with these `hosts`, or for a `client`, and return a message for the user.
+
+        The certificate, its key and `ca.pem` are written into `directory`.
+        """
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if hosts:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
@@ -102,7 +105,7 @@ class Authority:
 
 
 def _time_left(days: int) -> timedelta:
-    """How long a new certificate is valid from now on."""
+    """Return how long from now a new certificate is valid, allowing for Apple's limit."""
     if days > APPLE_MAX_DAYS:
         return timedelta(days=days)
     # Apple counts from the start of the validity, which lies in the past. A minute is spared for rounding.
@@ -114,7 +117,7 @@ def _new_key() -> ec.EllipticCurvePrivateKey:
 
 
 def _name(text: str) -> x509.Name:
-    """Only people read it. X.509 allows 64 characters."""
+    """Build an X.509 name from `text`, cut to the 64 characters allowed. Only people read this name."""
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
 
 

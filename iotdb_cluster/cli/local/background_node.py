@@ -52,7 +52,7 @@ from iotdb_cluster.types.status.needed_members import group_that_needs
 from iotdb_cluster.types.status.report import Report
 
 OUTPUT_FILE = "log/output.txt"
-"""The output of a node in the background."""
+"""The file in the data directory that receives the output of a node running in the background."""
 
 START_TIMEOUT_S = 120.0
 GATEWAY_TIMEOUT_S = 60.0
@@ -61,7 +61,7 @@ LEADER_TIMEOUT_S = 10.0
 
 POLL_S = 0.1
 STILL_STARTING = 3
-"""Exit status for a node that reads its log for longer than a script waits."""
+"""The exit status if the node is still starting, for example reading its log, when the script stops waiting."""
 START_REFUSED = 2
 """Exit status of a node that cannot start until a person has done something."""
 
@@ -69,10 +69,10 @@ Say = Callable[[str], None]
 
 
 class BackgroundNode:
-    """The node that a configuration directory describes.
+    """A node on this machine, described by a configuration directory, that can be started or joined to a cluster.
 
-    Another node may have its address or its data directory. So a report counts only if it comes from the node that
-    holds the directory, at the address of the configuration. `own_report` checks that.
+    Another node may be using the same address or data directory. So a report is trusted only if it comes from the
+    process that holds the directory, at the configured address. `own_report` checks that.
     """
 
     def __init__(self, conf: Path, say: Say) -> None:
@@ -87,7 +87,7 @@ class BackgroundNode:
         self._say = say
         self._read_from: dict[Path, int] = {}
         self.outlook = NOTHING_CHANGED
-        """What becomes of the node if the command is interrupted now."""
+        """The message that tells the user what happens to the node if the command is interrupted now."""
 
     # -- start ---------------------------------------------------------------------------------------------------------
 
@@ -131,13 +131,14 @@ class BackgroundNode:
 
     @property
     def is_running(self) -> bool:
-        """True while a process uses the directory."""
+        """Tell whether some process is using the data directory."""
         return is_in_use(self.directory / LOCK_FILE)
 
     def own_report(self, process: subprocess.Popen[bytes] | None = None) -> Report | None:
-        """The report of this node; None while it does not respond. `process` is the node, if the caller has started it.
+        """Fetch the report of this node, or return None while it does not respond.
 
-        Raises `CommandRefused` if another node has the directory or the address.
+        `process` is the node's process, if the caller has started it. Raises `CommandRefused` if another node has the
+        directory or the address.
         """
         pid = running_pid(self.directory) if process is None else written_pid(self.directory)
         if pid is None and process is None:
@@ -156,7 +157,7 @@ class BackgroundNode:
         return report
 
     def _is_from_directory(self, report: Report) -> bool:
-        """True if the directory is in use, and has the identifier and the address of the node that has reported."""
+        """Tell whether the data directory is in use, and belongs to the node that sent this report."""
         identity = self._identity()
         if identity is None or identity.identifier != report.node.identifier:
             return False
@@ -178,7 +179,7 @@ class BackgroundNode:
             self._say(sql_port_notice(self.settings, report))
 
     def _console_line(self) -> str:
-        """Wait for the line in which the node names the address of its gateway."""
+        """Wait for the node to print the address of its HTTP gateway, and return that line, or else a warning."""
         ends_at_s = time.monotonic() + GATEWAY_TIMEOUT_S
         while time.monotonic() < ends_at_s:
             lines = [line for path in self._logs() for line in self._new_lines(path)]
@@ -193,7 +194,11 @@ class BackgroundNode:
         return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.directory}/log/gateway.log"
 
     def _is_http_port_taken(self) -> bool:
-        """The gateway starts after the node, and a script does not wait for it. But this failure is known before."""
+        """Tell whether another program already has the HTTP port.
+
+        The gateway starts after the node, and scripts do not wait for it, but this one failure can be detected in
+        advance.
+        """
         if not self.settings.http_port:
             return False
         try:
@@ -216,13 +221,13 @@ class BackgroundNode:
         return [line.strip() for line in text.decode(errors="replace").splitlines() if line.strip()]
 
     def _cause_of_exit(self, status: int) -> str:
-        """A node that a signal has ended had no time for a last message."""
+        """Describe why the node has exited: by its last message, or by the signal that left it no time for one."""
         if status < 0:
             return f"{explain_exit(status)} (see {self.directory / OUTPUT_FILE})"
         return self._last_message()
 
     def _last_message(self) -> str:
-        """The last line that the node has printed or logged since its start, and the file that has it."""
+        """Return the last line that the node has printed or logged since its start, with the name of the file."""
         for path in self._logs():
             if lines := self._new_lines(path):
                 # Other threads may still log after the line with the reason for the end.
@@ -233,7 +238,10 @@ class BackgroundNode:
     # -- join a running cluster ----------------------------------------------------------------------------------------
 
     def cluster(self, *, having: NodeId | None = None) -> Report:
-        """The report of a node that is in a cluster, and in that of node `having`; raises `CommandRefused`."""
+        """Find a running member of a cluster, and return its report. Raises `CommandRefused`.
+
+        With `having`, only a cluster that contains that node counts.
+        """
         found: list[Report] = []
         with closing(self._possible_members()) as addresses:
             for report in filter(None, map(self._member_report, addresses)):
@@ -260,7 +268,7 @@ class BackgroundNode:
         return f"keep {self.directory}, and see 'After the loss of a majority' in docs/recovery.md"
 
     def _possible_members(self) -> Generator[Address, None, None]:
-        """The seed nodes, the members that this node knew, and then the nodes that call this address."""
+        """Yield the addresses to try: the seed nodes, the members that this node knew, and then nodes that call it."""
         named = (*self.settings.seeds, *known_members(self.settings))
         yield from dict.fromkeys((node.ip, node.meta_port) for node in named)
         if not self.is_running:
@@ -281,11 +289,14 @@ class BackgroundNode:
         return None if report is None or report.blind else report
 
     def add(self, timeout_s: float) -> Report:
-        """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
+        """Start the node unless it is running, and wait until it has joined. Raises `NodeEnded` or `CommandRefused`."""
         return self._join(timeout_s).wait(timeout_s)
 
     def _join(self, timeout_s: float, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
-        """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
+        """Start the node unless it is running, and return a watcher for its join.
+
+        The node joins `cluster`, or else the cluster of its seed nodes.
+        """
         options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}", "--then-remove"]
         if cluster is not None:
             options += ["--seed-nodes", members_text(cluster.members)]
@@ -323,7 +334,7 @@ class BackgroundNode:
         return self._take_place_of(gone, report, timeout_s)
 
     def _put_other_cluster_aside(self, report: Report) -> None:
-        """Empty the directory if this machine has bootstrapped a second cluster at the address of a member."""
+        """Set the directory's content aside if this machine has bootstrapped a second cluster at a member's address."""
         identity = self._identity()
         if identity is None or identity.cluster_id is None or identity.cluster_id.hex() == report.cluster_id:
             return
@@ -379,7 +390,10 @@ class BackgroundNode:
         return self._take_place_of(old, report, timeout_s)
 
     def _continue_rejoin(self, identity: Identity, timeout_s: float) -> RemovalResult | None:
-        """Start the new node of this directory unless it runs, and watch it. None if there is nothing to continue."""
+        """Continue an interrupted `rejoin` by starting the directory's new node, if needed, and watching it.
+
+        Return None if there is nothing to continue.
+        """
         report = self.cluster()
         has_met_cluster = identity.cluster_id is not None
         if has_met_cluster and identity.identifier not in (node.identifier for node in report.members):
@@ -429,7 +443,7 @@ class BackgroundNode:
         return removal.follow(successor, timeout_s, must_ask=was_running)
 
     def _identity(self) -> Identity | None:
-        """None if the directory is new, or too damaged to read its identity."""
+        """Load the directory's identity, or return None if the directory is new or the identity is damaged."""
         if not (self.directory / IDENTITY_FILE).exists():
             return None
         try:
@@ -455,7 +469,10 @@ class BackgroundNode:
 
 
 def _predecessors(new: NodeId, address: Address, report: Report) -> list[Node]:
-    """The members that a new node replaces. Until the meta log names them, these are the others at its address."""
+    """Return the members that a new node replaces.
+
+    Until the meta log names them, these are the other members at the new node's address.
+    """
     if new in report.successors and new not in report.successors.values():
         return []  # This node is the one that is being replaced.
     return [
@@ -466,12 +483,18 @@ def _predecessors(new: NodeId, address: Address, report: Report) -> list[Node]:
 
 
 def _first_to_replace(candidates: Sequence[Node], report: Report) -> Node | None:
-    """Choose the member that a new node names, preferring one that is not leaving. The node replaces all of them."""
+    """Choose which member a new node is told to replace, preferring one that is not leaving.
+
+    The new node ends up replacing all the candidates.
+    """
     return min(candidates, key=lambda node: report.states.get(node.identifier) == "leaving", default=None)
 
 
 def _check_replaceable(old: Node, report: Report) -> None:
-    """Raise `CommandRefused` if a dead member could not be removed. Its successor would only add a node to wait for."""
+    """Raise `CommandRefused` if `old` is dead and the cluster could not remove it.
+
+    A replacement would then only be one more node to wait for.
+    """
     survey = survey_from(report)
     if old in survey.silent and (group := group_without_majority(survey, old.identifier)):
         raise CommandRefused(
@@ -484,7 +507,7 @@ def _check_replaceable(old: Node, report: Report) -> None:
 def spawn_node(
     conf: Path, output: Path, *options: str, detached: bool, environment: Mapping[str, str] | None = None
 ) -> subprocess.Popen[bytes]:
-    """Start the process of a node, which appends to `output`. If it is `detached`, it survives this one."""
+    """Start a node process that appends its output to `output`. If it is `detached`, it outlives this process."""
     # Only under its usual name may the directory be absent, for a node that its variables describe.
     place = as_named(conf) if conf.exists() else conf
     command = command_for("iotdb_cluster", *options, "-c", str(place))
@@ -505,7 +528,7 @@ def _check_owner(directory: Path) -> None:
 
 
 def _reason(line: str) -> str:
-    """The reason in the last line of a node's log; any other line without the name of the program."""
+    """Extract the reason from a node's final JSON log line. Return any other line without the program's name."""
     try:
         return str(json.loads(line)["reason"])
     except (ValueError, KeyError, TypeError):

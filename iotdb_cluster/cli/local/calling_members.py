@@ -23,7 +23,10 @@ from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node
 
 CALLERS_MAX_COUNT = 64
-"""Anybody may send `hello`. Members that find no room call again."""
+"""The most callers to queue.
+
+The limit is needed because anybody may send `hello`. Members that find the queue full call again later.
+"""
 
 
 def calling_members(settings: Settings) -> Iterator[Address]:
@@ -70,7 +73,10 @@ def _listener(settings: Settings, callers: queue.Queue[Node]) -> ThriftServer:
 
 
 def _proves_secret(node: Node, settings: Settings) -> bool:
-    """True if exactly this node responds at its address, with the secret. It gets no proof of ours here."""
+    """Tell whether exactly this node responds at its address, and proves that it knows the cluster's secret.
+
+    We do not send our own proof here.
+    """
     address, timeout_ms = node.meta_address, settings.election_timeout_max_ms
     remember_configuration(settings, address)
     greeting = Greeting(settings.secret, None, expected=node)

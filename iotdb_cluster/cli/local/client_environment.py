@@ -1,7 +1,8 @@
-"""Tells the services beside a node where the cluster is. Their units run this module as root before each start.
+"""Writes the environment file that tells the services beside a node, such as pipes, how to reach the cluster.
 
-The services may not read the node's configuration, because it holds the cluster's secret. They get only the addresses
-and the authority, as a file for `EnvironmentFile`.
+Their systemd units run this module as root before each start. The services may not read the node's configuration,
+because it holds the cluster's secret. They get only the addresses and the certificate authority, in a file for
+`EnvironmentFile`.
 """
 
 import re
@@ -24,7 +25,10 @@ def client_variables(settings: Settings) -> dict[str, str]:
 
 
 def write_client_environment(conf: Path, file: Path) -> None:
-    """The file is empty on a machine without a node. Raises `StartRefused` for a bad configuration."""
+    """Write the client variables of the node in `conf` to `file`.
+
+    The file is empty on a machine without a node. Raises `StartRefused` for a bad configuration.
+    """
     variables = client_variables(load(conf, to_start=False).settings) if files_in(conf) else {}
     write_file(file, "".join(f"{name}={_quoted(value)}\n" for name, value in variables.items()).encode(), 0o644)
 

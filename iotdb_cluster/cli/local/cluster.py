@@ -47,7 +47,7 @@ Lower ones include the default `pg_port`, which another node could take.
 FIRST_HTTP_PORT = 18_080
 
 START_ATTEMPTS = 5
-"""How often a cluster is started while other programs take its ports first."""
+"""How many times to try starting a cluster if other programs keep taking its ports first."""
 
 READY_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
@@ -57,7 +57,7 @@ ANSWER_TIMEOUT_MS = 1_000
 
 @dataclass(slots=True)
 class LocalNode:
-    """One node: its ports, its directory, and its process if it was started here."""
+    """One node of a local cluster: its ports, its directory, and its process if this program has started it."""
 
     meta_port: int
     data_port: int
@@ -66,14 +66,14 @@ class LocalNode:
     rpc_port: int = 0
     ip: str = LOOPBACK
     http_port: int = 0
-    """Of its gateway; 0 for none."""
+    """The port of the node's HTTP gateway, or 0 if it has none."""
     process: subprocess.Popen[bytes] | None = None
     identifier: int | None = None
     scheme: str = "http"
     gateway_log_start: int = 0
-    """Where the lines of this start begin in the gateway's log."""
+    """The byte offset in the gateway's log at which the lines of the current run begin."""
     pg_port: int = 0
-    """For standard SQL. Only nodes with a gateway have one."""
+    """The port for standard SQL. Only nodes with a gateway have one."""
 
     @property
     def name(self) -> str:
@@ -85,7 +85,7 @@ class LocalNode:
 
     @property
     def pid(self) -> int | None:
-        """Its process, even if that has ended."""
+        """Return the ID of the node's process, even if that process has exited."""
         return None if self.process is None else self.process.pid
 
     @property
@@ -94,19 +94,20 @@ class LocalNode:
 
     @property
     def console(self) -> str:
-        """The address to open in a browser."""
+        """Return the URL of the node's web console."""
         return f"{self.scheme}://{self.ip}:{self.http_port}"
 
     @property
     def has_cluster(self) -> bool:
-        """True once the node belongs to a cluster. From then on, others know it by its ports."""
+        """Tell whether the node belongs to a cluster. From then on, the other nodes know it by its ports."""
         identity = IdentityStore(RealDisk(self.directory, read_only=True)).load()
         return identity is not None and identity.cluster_id is not None
 
     def why_no_gateway(self, report: Report) -> str:
-        """Why its gateway does not serve yet; empty once it does. Raises `StartRefused` if it has refused to start.
+        """Explain why the node's gateway is not serving yet, or return an empty string once it is.
 
-        The node is asked, because another program might respond at the port, and a full disk loses lines of the log.
+        This relies on the node's report, because another program might respond at the port, and a full disk loses log
+        lines. Raises `StartRefused` if the gateway has refused to start.
         """
         from iotdb_cluster.server.node.children import gateway
 
@@ -120,7 +121,7 @@ class LocalNode:
         return f"{self.console} is not served ({self.directory / gateway.LOG_FILE})"
 
     def gateway_refusal(self) -> str:
-        """Why the gateway has refused to start; empty if it has not."""
+        """Return the reason why the gateway has refused to start, or an empty string if it has not."""
         refusal = re.search(r"^iotdb-cluster gateway: (.*)\n", self._gateway_output(), re.MULTILINE)
         return refusal[1] if refusal else ""
 
@@ -136,7 +137,7 @@ class LocalNode:
         return ask_current_report((self.ip, self.meta_port))
 
     def described(self) -> dict[str, Any]:
-        """The node in the line that `iotdb-cluster local` prints."""
+        """Return this node's entry in the JSON line that `iotdb-cluster local` prints."""
         names = ("ip", "meta_port", "data_port", "client_port", "rpc_port", "http_port", "pg_port")
         ports = {name: getattr(self, name) for name in names}
         return ports | {"pid": self.pid, "identifier": self.identifier, "dir": str(self.directory)}
@@ -151,7 +152,7 @@ class LocalCluster:
     settings: dict[str, object]
     secret: str
     detached: bool = False
-    """True if the nodes survive this process, and Ctrl-C at its terminal."""
+    """True if the nodes outlive this process, and are not stopped by Ctrl-C at its terminal."""
     has_chosen_client_ports: bool = False
     """True if the user has named the client ports. Then they are never replaced."""
     _held: ExitStack = field(default_factory=ExitStack)
@@ -235,7 +236,10 @@ class LocalCluster:
                     raise
 
     def _check_optional_ports(self) -> None:
-        """A node serves even if it cannot have its `rpc_port` or `pg_port`. It then reports the port as 0."""
+        """Raise `StartRefused` if a node did not get its `rpc_port` or `pg_port`.
+
+        A node serves even without these ports, and then reports them as 0.
+        """
         for node in self.nodes:
             if not node.rpc_port:
                 raise StartRefused(f"{node.name}: another program took its rpc_port (see its log); start again")
@@ -243,7 +247,7 @@ class LocalCluster:
                 raise StartRefused(f"{node.name}: another program took its pg_port (see its log); start again")
 
     def _replace_lost_ports(self) -> bool:
-        """Configure other ports for those that the stopped nodes could not have. False if they have lost none.
+        """Choose new ports for those that other programs have taken, and tell whether any port has changed.
 
         The new ports are random. Two clusters that raced for the first free ports would otherwise race again.
         """
@@ -285,7 +289,7 @@ class LocalCluster:
                 )
 
     def add_node(self, **settings: object) -> LocalNode:
-        """Start one more node, which asks to be added. `wait_until_ready` returns when it is in.
+        """Start one more node, which asks to join the cluster. `wait_until_ready` returns once it has joined.
 
         `settings` override those of the cluster.
         """
@@ -327,7 +331,7 @@ class LocalCluster:
         give_up: Callable[[], bool] = lambda: False,
         on_wait: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wait until every node knows the table, agrees on a leader for every group, and has its gateway.
+        """Wait until every node knows the partition table, agrees on every group's leader, and has its gateway.
 
         Returns early if `give_up` returns True. Raises `StartRefused`, or what `on_wait` raises between two polls.
         """
@@ -405,7 +409,7 @@ SECRET_FILE = "secret"
 
 
 def secret_of(directory: Path) -> str:
-    """The secret in a cluster's directory; a new one for a new cluster."""
+    """Return the secret stored in a cluster's directory, and create one first if the cluster is new."""
     file = directory / SECRET_FILE
     if not file.exists():
         write_file(file, f"{new_secret()}\n".encode(), 0o600)
@@ -413,7 +417,10 @@ def secret_of(directory: Path) -> str:
 
 
 def _tls_settings(directory: Path) -> dict[str, object]:
-    """Issue a certificate that all nodes share, as they do their address. The authority stays the same."""
+    """Issue a certificate for the local nodes, and return their TLS settings.
+
+    All nodes share the certificate, as they share an address. An existing authority is reused.
+    """
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
     Authority(directory / "authority").issue(directory / "tls", hosts=[LOOPBACK, "localhost"])
@@ -422,7 +429,7 @@ def _tls_settings(directory: Path) -> dict[str, object]:
 
 
 def why_not_ready(reports: Sequence[Report | None]) -> str:
-    """Why the cluster of these nodes is not ready, in words; empty if it is.
+    """Explain why the cluster of these nodes is not ready, or return an empty string if it is.
 
     Ready means: all nodes know the same partition table, and the members of each group agree on a leader that leads.
     """
@@ -448,7 +455,7 @@ def why_not_ready(reports: Sequence[Report | None]) -> str:
 
 
 def last_output(node: LocalNode) -> str:
-    """The last line that a node has printed, or logged if it printed nothing. After a signal, its cause instead."""
+    """Return the last line that a node has printed, or else logged. If a signal killed it, explain the signal."""
     status = None if node.process is None else node.process.poll()
     if status is not None and status < 0:
         return f"{explain_exit(status)} (see {node.directory / 'output.txt'})"
@@ -474,7 +481,7 @@ def _lock(directory: Path, held: ExitStack) -> None:
 
 
 def remembered_nodes(directory: Path) -> list[LocalNode]:
-    """The nodes of the cluster in a directory; none for a new directory."""
+    """Return the nodes recorded in a directory's `cluster.json`, or an empty list for a new directory."""
     path = directory / REMEMBERED
     if not path.exists():
         return []
@@ -533,12 +540,15 @@ def _check_client_port(port: int) -> None:
 
 
 def _next_rpc_port(nodes: Sequence[LocalNode]) -> int:
-    """The first free port from the default of Apache IoTDB's clients on."""
+    """Return the first free port at or above the default port of Apache IoTDB's clients."""
     return next(_free_among(range(RPC_PORT, PORTS.start), {node.rpc_port for node in nodes}))
 
 
 def _free_ports(taken: Container[int]) -> Iterator[int]:
-    """In random order without a seed, because two clusters that start at once must not try the same ports."""
+    """Yield free ports in random order.
+
+    The order is unseeded, because two clusters that start at once must not try the same ports.
+    """
     return _free_among(random.SystemRandom().sample(PORTS, len(PORTS)), taken)
 
 

@@ -37,7 +37,10 @@ def record_cluster_id(conf: Path) -> str:
 
 
 def _cluster_of(directory: Path) -> bytes:
-    """Read the id that each start compares with the setting. Raises `CommandRefused` if there is none yet."""
+    """Read the cluster ID from a data directory, or raise `CommandRefused` if there is none yet.
+
+    Each start compares this ID with the setting `cluster_id`.
+    """
     file = directory / IDENTITY_FILE
     try:
         cluster_id = decode_identity(file.read_bytes(), str(file)).cluster_id

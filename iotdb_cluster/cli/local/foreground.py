@@ -1,4 +1,4 @@
-"""`iotdb-cluster local`: a cluster of processes in the foreground."""
+"""The command `iotdb-cluster local`, which runs a cluster of processes in the foreground."""
 
 import json
 import signal

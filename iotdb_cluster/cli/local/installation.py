@@ -20,14 +20,20 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
 
 ROOT_VARIABLE = "IOTDB_INSTALL_ROOT"
-"""Names a directory that stands for `/`. The command then only writes files, and they belong to its own user."""
+"""The environment variable that names a directory to use in place of `/`.
+
+If it is set, the command only writes files, and they belong to the user who runs it.
+"""
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 START_COMMAND = "systemctl enable --now iotdb-cluster"
 
 
 class Installation:
-    """The user, the units and the configuration of this machine. It replaces no configuration, and starts nothing."""
+    """The installation of a node as a service on this machine: its system user, systemd units and configuration.
+
+    It never replaces a configuration, and starts nothing.
+    """
 
     def __init__(self) -> None:
         self._root = Path(os.environ.get(ROOT_VARIABLE) or "/")
@@ -71,7 +77,7 @@ class Installation:
         return [*lines, f"installed the node {configuration.settings.local_ip} in {self.conf}"]
 
     def add_units(self) -> list[str]:
-        """Add the user and the units, unless the Debian package has brought them. Returns what to tell the user."""
+        """Add the system user and the units, unless the Debian package provides them. Return messages for the user."""
         lines = self._add_user() if self._is_real else []
         _make_public_directory(self.conf)
         if runs_from_package():
@@ -92,7 +98,10 @@ class Installation:
         return []
 
     def _copy(self, source: Path, target: Path) -> None:
-        """Every user may read the authority's certificate. All other files may hold secrets."""
+        """Copy a configuration file so that only the service's user can read it, because it may hold secrets.
+
+        The exception is the authority's certificate, which every user may read.
+        """
         _make_public_directory(target.parent)
         is_public = target.name == Path(Settings().tls_ca).name
         write_file(target, source.read_bytes(), 0o600)
@@ -107,7 +116,10 @@ class Installation:
 
 
 def _make_public_directory(directory: Path) -> None:
-    """With a strict umask of root, the services could not enter a new directory."""
+    """Create a missing directory so that every user can enter it.
+
+    Otherwise, a strict umask of root would keep the services out.
+    """
     if not directory.exists():
         make_directories(directory)
         directory.chmod(0o755)
@@ -122,12 +134,12 @@ def can_listen_on(host: str) -> bool:
 
 
 def has_systemd() -> bool:
-    """True if systemd has booted this machine."""
+    """Tell whether this machine was booted with systemd."""
     return Path("/run/systemd/system").is_dir()
 
 
 def run_tool(command: Sequence[str]) -> None:
-    """Run a program of the system; raises `CommandRefused` with its message."""
+    """Run a system program, and raise `CommandRefused` with its error output if it fails."""
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     if done.returncode:
         raise CommandRefused(f"'{' '.join(command)}' has failed: {' '.join(done.stderr.split())}")

@@ -1,4 +1,4 @@
-"""Writes the configurations of further machines of an existing cluster: `iotdb-cluster init --join`."""
+"""Writes the configurations for machines that are to join an existing cluster: `iotdb-cluster init --join`."""
 
 import os
 import secrets
@@ -50,7 +50,7 @@ OF_ONE_MACHINE = frozenset(
         *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file", "password_file", "zone"),
     }
 )
-"""The settings that a further machine does not inherit."""
+"""The settings that are specific to one machine, so that a new machine does not inherit them."""
 
 LOGIN_MS = 10_000
 
@@ -98,7 +98,10 @@ def write_joining_configurations(
 
 @dataclass(frozen=True)
 class _Growth:
-    """The step from an existing node to further `hosts`. `survey` is None if the node does not run."""
+    """The plan for adding the new `hosts` to the cluster of an existing node.
+
+    `survey` is None if that node is not running.
+    """
 
     existing: Configuration
     survey: HealthSurvey | None
@@ -117,30 +120,30 @@ class _Growth:
 
     @property
     def _further_hosts(self) -> list[str]:
-        """The hosts that do not have the address of a member."""
+        """Return the hosts that do not have the address of a member."""
         return [host for host in self.hosts if self._member_at(host) is None]
 
     @property
     def _silent(self) -> list[Node]:
-        """The members that do not respond, unless they are being removed."""
+        """Return the members that do not respond, except those that are being removed."""
         if self.survey is None:
             return []
         return [node for node in self.survey.silent if self.survey.state_of(node.identifier) != "leaving"]
 
     @property
     def _irreplaceable(self) -> list[Node]:
-        """The silent members that the cluster would refuse to replace."""
+        """Return the silent members that the cluster would refuse to replace."""
         return [node for node in self._silent if self.survey and group_without_majority(self.survey, node.identifier)]
 
     @property
     def _awaited(self) -> list[Node]:
-        """The silent members, except those that a host replaces by having their address."""
+        """Return the silent members, except those that a new host replaces by having their address."""
         replaced = set(map(self._member_at, self.hosts)).difference(self._irreplaceable)
         return [node for node in self._silent if node not in replaced]
 
     @property
     def _predecessors(self) -> dict[str, Node]:
-        """The silent member that each further host should replace, if that member is lost for good."""
+        """Map each additional host to the silent member that it should replace, if that member is lost for good."""
         replaceable = [node for node in self._awaited if node not in self._irreplaceable]
         return dict(zip(self._further_hosts, replaceable, strict=False))
 
@@ -154,7 +157,10 @@ class _Growth:
 
     @property
     def _leaves_loopback(self) -> bool:
-        """True if other machines cannot call the existing node. A new one on its machine must then take its place."""
+        """Tell whether the existing node is on a loopback address, where the new hosts cannot call it.
+
+        A new node on the same machine must then take its place.
+        """
         has_reachable_host = not all(map(is_loopback, self.hosts))
         return is_loopback(self._settings.local_ip) and (has_reachable_host or not self._settings.cluster_secret)
 
@@ -221,7 +227,7 @@ class _Growth:
             raise CommandRefused(f"{key} exists, but TLS is off: turn it on with that key, or move the file away")
 
     def changes(self) -> dict[str, str]:
-        """The settings that the existing node needs in order to work with the new ones."""
+        """Return the settings that the existing node must change in order to work with the new nodes."""
         changes = {} if self._settings.cluster_secret else {"cluster_secret": new_secret()}
         if self._turns_tls_on:
             # A node that is about to leave serves its clients as before.
@@ -285,7 +291,10 @@ class _Growth:
         ]
 
     def forecast(self) -> list[str]:
-        """Whether the cluster survives the loss of a zone after all steps. Nothing if a silent member would stay."""
+        """Return the line that says whether the cluster survives the loss of a zone after all steps.
+
+        There is no line if a silent member would remain.
+        """
         if self.survey is None or self._leaves_loopback or len(self._awaited) > len(self._predecessors):
             return []
         plan = ZonePlan.of_cluster(self.survey).without(node.identifier for node in self._predecessors.values())
@@ -295,7 +304,7 @@ class _Growth:
 
     @property
     def _gets_replicas(self) -> bool:
-        """True if the new hosts make the usual number of replicas possible."""
+        """Tell whether the new hosts bring the cluster up to enough nodes for the default replica count."""
         return len(self.members) < Settings().replica_num <= len(self.members) + len(self._further_hosts)
 
     def next_steps(self, directory: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
@@ -341,7 +350,10 @@ class _Growth:
 
 
 def _changed_content(existing: Configuration, changes: Mapping[str, str]) -> bytes:
-    """The new content of the existing node's file. Raises `CommandRefused` if its variables have to change instead."""
+    """Return the new content of the existing node's configuration file.
+
+    Raises `CommandRefused` if the node's environment variables would have to change instead.
+    """
     if existing.file is None or changes.keys() & existing.from_variables:
         raise CommandRefused(
             f"the existing node needs other values of {', '.join(map(variable_of, changes))}, and this command cannot "
@@ -351,7 +363,7 @@ def _changed_content(existing: Configuration, changes: Mapping[str, str]) -> byt
 
 
 def _running_report(existing: Configuration) -> Report | None:
-    """The report of the existing node; None if it does not run."""
+    """Fetch the report of the existing node, or return None if it is not running."""
     settings = existing.settings
     if not is_in_use(Path(settings.data_dir, LOCK_FILE)):
         return None
@@ -382,7 +394,7 @@ def _accepts_default_password(settings: Settings) -> bool:
 
 
 def _is_own_address(host: str) -> bool:
-    """True if a node can listen there. A name that this machine takes for loopback does not count."""
+    """Tell whether a node on this machine can listen at `host`. A name that resolves to loopback does not count."""
     if not can_listen_on(host):
         return False
     address = str(socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0][4][0])

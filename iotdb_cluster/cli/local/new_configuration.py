@@ -85,7 +85,7 @@ def write_configurations(
 
 
 def split_zones(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
-    """The hosts in arguments of the form HOST[@ZONE], and the zone that each names. Raises `CommandRefused`."""
+    """Split arguments of the form HOST[@ZONE] into the hosts and the zone of each. Raises `CommandRefused`."""
     hosts, zones = [], {}
     for argument in arguments:
         host, separator, zone = argument.partition("@")
@@ -123,13 +123,15 @@ def write_directory(
 
 
 def seeds_of(hosts: Sequence[str]) -> list[SeedNode]:
-    """The seed nodes of a new cluster on these hosts, or on loopback."""
+    """Return the seed nodes of a new cluster on these hosts, or on loopback if there are none."""
     default = Settings()
     return [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
 
 
 def new_cluster_settings(time_zone: str) -> dict[str, Any]:
-    """What a new cluster sets, because the defaults must stay as existing clusters know them.
+    """Return the settings in which a new cluster differs from the defaults.
+
+    The defaults themselves cannot change, because existing clusters rely on them.
 
     `init` writes these, and the Compose file of docs/containers.md has them as variables.
     """
@@ -137,7 +139,10 @@ def new_cluster_settings(time_zone: str) -> dict[str, Any]:
 
 
 def _zone_of_machine() -> str:
-    """Raises `CommandRefused` if it is unknown, because the present offset would be wrong for a part of each year."""
+    """Return the ID of this machine's time zone, or raise `CommandRefused` if it is unknown.
+
+    The current UTC offset is no substitute, because it would be wrong for a part of each year.
+    """
     zone = machine_zone()
     if not zone.is_known:
         raise CommandRefused(f"{NO_ZONE}. Name the zone of the cluster, as in --time-zone Europe/Berlin")

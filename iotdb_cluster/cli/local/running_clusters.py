@@ -27,7 +27,7 @@ def note_cluster(directory: Path) -> None:
 
 
 def running_nodes() -> list[LocalNode]:
-    """The running nodes of the local cluster that was started last; empty if none runs.
+    """Return the running nodes of the most recently started local cluster, or an empty list if none is running.
 
     Also loads the secrets and certificates of all local clusters.
     """
@@ -61,13 +61,19 @@ def check_ports(conf: Path) -> None:
 
 
 def _clusters_file() -> Path:
-    """The file with the directories of local clusters, one in each line. Raises `CommandRefused` without a home."""
+    """Return the path of the file that lists the directories of local clusters, one per line.
+
+    Raises `CommandRefused` if the user has no home directory.
+    """
     state = os.environ.get("XDG_STATE_HOME") or home_directory() / ".local" / "state"
     return Path(state, "iotdb-cluster", "local-clusters")
 
 
 def _noted_clusters() -> list[Path]:
-    """Empty also for a user who has no home directory, or may not enter it."""
+    """Return the directories that `note_cluster` has recorded.
+
+    The list is also empty for a user who has no home directory, or may not enter it.
+    """
     try:
         return [Path(line) for line in _clusters_file().read_text(encoding="utf-8").splitlines()]
     except (OSError, CommandRefused):
@@ -75,7 +81,7 @@ def _noted_clusters() -> list[Path]:
 
 
 def _running_in(directory: Path) -> list[LocalNode]:
-    """The running nodes of a noted cluster; none if its directory has changed since."""
+    """Return the running nodes of a recorded cluster, or an empty list if its directory is no longer valid."""
     try:
         return [node for node in remembered_nodes(directory) if is_in_use(node.directory / LOCK_FILE)]
     except StartRefused:

@@ -21,10 +21,16 @@ from iotdb_cluster.types.identity import address_text
 POLL_S = 1.0
 
 TURN_S = 10.0
-"""The nodes take turns by the time of day. Otherwise, commands on several machines could all find the cluster healthy,
-and stop a majority together."""
+"""The length of the time slot in which one node may begin its restart.
+
+The slots rotate among the nodes by the time of day. Otherwise, commands on several machines could all find the cluster
+healthy, and stop a majority together.
+"""
 DECISION_S = 5.0
-"""A node decides in the first part of its turn. In the rest, its stop becomes visible, also to a clock that differs."""
+"""The first part of a node's time slot, in which it must decide to stop.
+
+The rest of the slot lets the stop become visible to other nodes, even if their clocks differ.
+"""
 
 _MAY_BE_STOPPED = (
     "the node may be stopped now. If 'iotdb-cluster status' does not list it as alive, run the same command"
@@ -80,7 +86,7 @@ class RestartWatch:
         self._sleep = sleep
 
     def wait_until_spared(self) -> None:
-        """Return at a moment in which this node may stop."""
+        """Wait until the cluster can spare this node, and it is this node's turn to stop."""
         ends_at_s = self._now_s() + self._timeout_s
         remedy = "the node was not restarted; to restart it anyway, use systemctl, or stop and start"
         while True:
@@ -103,7 +109,10 @@ class RestartWatch:
         self._say(f"the node runs release {release}, and the cluster has no fault")
 
     def _obstacles_to_stop(self, cluster: ClusterStatus) -> list[str]:
-        """A fault of this node is no obstacle: the restart may be its cure."""
+        """Return the reasons why this node must not stop now.
+
+        A fault of this node itself does not count, because the restart may fix it.
+        """
         obstacles = _messages([each for each in cluster.problems if each.subject != self._subject], "replica_copying")
         if cluster.change or cluster.moves:
             obstacles.append(f"The cluster is changing: {cluster.change or 'data moves'}.")
@@ -113,7 +122,7 @@ class RestartWatch:
         return _messages(cluster.problems)
 
     def _next_turn_s(self, cluster: ClusterStatus) -> float:
-        """The time of day at which the next turn of this node begins."""
+        """Return the time at which this node's next time slot begins."""
         addresses = sorted({(node.ip, node.meta_port) for node in cluster.nodes} | {self._address})
         now_s = self._now_s()
         return now_s + (addresses.index(self._address) * TURN_S - now_s) % (len(addresses) * TURN_S)
@@ -140,5 +149,5 @@ class RestartWatch:
 
 
 def _messages(problems: Sequence[Problem], *warnings: str) -> list[str]:
-    """The messages of all faults, and of these kinds of warnings."""
+    """Return the messages of all faults, and of the warnings of the given kinds."""
     return [each.message for each in problems if each.severity is Severity.FAULT or each.kind in warnings]

@@ -1,4 +1,4 @@
-"""The user's own node in the home directory, which needs no configuration to be written by hand."""
+"""Finds or creates the user's single node, which lives in the home directory and needs no manual configuration."""
 
 import os
 from contextlib import suppress
@@ -12,12 +12,12 @@ from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.system.option_defaults import CONFIGURED
 
 DIRECTORY = ".iotdb-cluster"
-"""In the home directory."""
+"""The name of the single node's directory, inside the user's home directory."""
 SETTINGS = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1, "data_dir": ".", "log_file": "log/node.log"}
 
 
 def home_directory() -> Path:
-    """Raises `CommandRefused` for a user without one, as is usual in a container."""
+    """Return the user's home directory. Raises `CommandRefused` if there is none, as is common in a container."""
     try:
         return Path.home()
     except RuntimeError:
@@ -27,14 +27,17 @@ def home_directory() -> Path:
 
 
 def single_conf() -> Path:
-    """Raises `CommandRefused` for a user without a home directory."""
+    """Return the configuration directory of the user's single node.
+
+    Raises `CommandRefused` if the user has no home directory.
+    """
     return home_directory() / DIRECTORY / "conf"
 
 
 def configured_among(*directories: Path) -> list[Path]:
-    """Those of the directories that describe a node, and then that of the user's node, if there is one.
+    """Return those of `directories` that configure a node, followed by that of the user's single node, if any.
 
-    A node without a file is found at `conf`, where `start` looks for it.
+    A node that is configured only by environment variables is found at `conf`, where `start` looks for it.
     """
     found = [each for each in directories if (is_configured(each) if each == CONFIGURED else files_in(each))]
     with suppress(CommandRefused):
@@ -44,7 +47,11 @@ def configured_among(*directories: Path) -> list[Path]:
 
 
 def conf_to_start(*, single: bool) -> Path:
-    """`conf` if it exists or if variables describe a node, unless `single`. Else the user's node, created if needed."""
+    """Return the configuration directory that `start` should use.
+
+    That is `conf`, if it exists or if environment variables describe a node. Otherwise, and always with `single`, it is
+    that of the user's single node, which is created if needed.
+    """
     if not single and (os.path.isdir(CONFIGURED) or is_configured(CONFIGURED)):
         return CONFIGURED
     conf = single_conf()
@@ -54,14 +61,14 @@ def conf_to_start(*, single: bool) -> Path:
 
 
 def has_started(conf: Path) -> bool:
-    """False also for a configuration that this user cannot read."""
+    """Tell whether the node configured in `conf` has ever started. False if this user cannot read the configuration."""
     with suppress(StartRefused, OSError):
         return Path(load(conf, to_start=False).settings.data_dir, IDENTITY_FILE).exists()
     return False
 
 
 def started_single_node() -> Path | None:
-    """The configuration of the user's node, if that has data."""
+    """Return the configuration directory of the user's single node if that node has ever started, or else None."""
     with suppress(CommandRefused, StartRefused, OSError):
         if Path(load_file(single_conf()).settings.data_dir, IDENTITY_FILE).exists():
             return single_conf()
@@ -69,7 +76,10 @@ def started_single_node() -> Path | None:
 
 
 def note_on_new_database(conf: Path) -> str:
-    """For a first start beside the user's node, whose data the user may expect to see. Empty for any other start."""
+    """Return a note that a node starting for the first time does not have the data of the user's single node.
+
+    The user may expect to see that data. For any other start, return an empty string.
+    """
     single = started_single_node()
     if single is None or has_started(conf):
         return ""

@@ -17,7 +17,7 @@ POLL_S = 0.05
 STOP_OUTLOOK = (
     "if the node was told to stop, it still exits. The same command waits for that, or says that no node runs"
 )
-"""What a command says if it is interrupted in `stop_node`."""
+"""The message that a command prints if it is interrupted in `stop_node`."""
 
 
 def stop_node(confs: Sequence[Path]) -> str:
@@ -42,7 +42,7 @@ def stop_node(confs: Sequence[Path]) -> str:
 
 
 def running_pid(directory: Path) -> int | None:
-    """The process that serves from `directory`.
+    """Return the ID of the node process that serves from `directory`, or None.
 
     After a crash, the pid file may name an unrelated process. So the process must have the directory's lock file open.
     """
@@ -51,7 +51,7 @@ def running_pid(directory: Path) -> int | None:
 
 
 def holds_directory(pid: int, directory: Path) -> bool:
-    """True if a process has the lock file of a data directory open."""
+    """Tell whether a process has the lock file of a data directory open."""
     lock = os.path.realpath(directory / LOCK_FILE)
     with suppress(OSError):
         for link in Path(f"/proc/{pid}/fd").iterdir():
@@ -62,16 +62,20 @@ def holds_directory(pid: int, directory: Path) -> bool:
 
 
 def written_pid(directory: Path) -> int | None:
-    """The content of the pid file. A node writes it once it has its directory and its ports."""
+    """Return the process ID in the pid file, or None.
+
+    A node writes the file once it has its directory and its ports.
+    """
     with suppress(OSError, ValueError):
         return int((directory / PID_FILE).read_text(encoding="ascii"))
     return None
 
 
 def has_exited(pid: int) -> bool:
-    """True for a zombie, too: a container without an init process never reaps it.
+    """Tell whether a process has exited. A zombie counts, because a container without an init process never reaps it.
 
-    A process is a zombie as soon as its first thread has ended. But it holds its lock and ports until the last one has.
+    A process shows as a zombie as soon as its first thread has exited. But it holds its lock and ports until its last
+    thread has exited, so the threads are counted, too.
     """
     try:
         state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]

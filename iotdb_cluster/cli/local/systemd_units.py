@@ -1,4 +1,4 @@
-"""The systemd units. The Debian package, `init --systemd` and `install` all take them from here."""
+"""Generates the systemd units. The Debian package, `init --systemd` and `install` all take them from here."""
 
 import shlex
 import sys
@@ -15,11 +15,11 @@ SERVICE_CONF = Path("/etc/iotdb-cluster")
 SERVICE_DATA_DIR = "/var/lib/iotdb-cluster"
 
 PACKAGE_PYTHON = Path("/usr/lib/iotdb-cluster/python")
-"""Runs the newest release of the Debian package (docs/internals/package.md, "Upgrades")."""
+"""The Python interpreter of the Debian package's newest release (docs/internals/package.md, "Upgrades")."""
 
 _TEMPLATES = Path(__file__).with_name("units")
 _PARTS = {"@SANDBOX@": "sandbox.part", "@CLUSTER@": "cluster.part"}
-"""The lines that several units share."""
+"""The template files with the lines that several units share, by their placeholder."""
 
 
 def runs_from_package() -> bool:
@@ -27,7 +27,7 @@ def runs_from_package() -> bool:
 
 
 def unit_text(name: str, python: Path | None = None) -> str:
-    """A unit that runs `python`, or else the installation that runs this command."""
+    """Return the text of a unit that runs `python`, or by default the installation that runs this command."""
     python = python or (PACKAGE_PYTHON if runs_from_package() else Path(sys.executable))
     text = (_TEMPLATES / name).read_text(encoding="utf-8")
     for placeholder, part in _PARTS.items():

@@ -26,7 +26,7 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identi
 from iotdb_cluster.types.identity import NodeId, address_text
 
 UNCHANGED = "nothing to do"
-"""The output begins with this, so that a configuration tool can tell a change from none."""
+"""The start of the output if nothing was changed, by which a configuration tool can recognize that case."""
 
 
 def already_initialised(
@@ -40,9 +40,10 @@ def already_initialised(
     joined: Path | None = None,
     time_zone: str | None = None,
 ) -> str | None:
-    """For `init`. With `--join`, `joined` is the existing node's configuration. Raises `CommandRefused`.
+    """Return the line to print if `init` has already written this configuration, or else None.
 
-    Only what the arguments decide is compared, because users edit the other settings.
+    With `--join`, `joined` is the existing node's configuration. Only the settings that the arguments decide are
+    compared, because users edit the others. Raises `CommandRefused` if they differ.
     """
     hosts, zones = split_zones(arguments)
     if len(hosts) > 1 or joined is not None:
@@ -86,9 +87,10 @@ def _check_same(configuration: Configuration, wanted: Mapping[str, Any]) -> None
 
 
 def already_installed(installation: Installation, home: Path) -> str | None:
-    """For `install`. Raises `CommandRefused` if this machine has another configuration.
+    """Return the line to print if `install` has already installed this node, or else None.
 
-    Certificates only have to exist, because a renewal replaces them.
+    Missing units are added. Certificates only have to exist, because a renewal replaces them. Raises `CommandRefused`
+    if this machine has another configuration.
     """
     source = home / "conf"
     if not files_in(installation.conf) or not files_in(source):
@@ -110,7 +112,10 @@ def already_installed(installation: Installation, home: Path) -> str | None:
 
 
 def already_started(node: BackgroundNode) -> str | None:
-    """For `start -d`. A node that is still starting is awaited; raises `CommandRefused` if it does not respond."""
+    """Return the line to print if `start -d` finds the node running already, or else None.
+
+    This waits for a node that is still starting, and raises `CommandRefused` if it never responds.
+    """
     ends_at_s = time.monotonic() + START_TIMEOUT_S
     while node.is_running:
         report = node.own_report()
@@ -123,7 +128,10 @@ def already_started(node: BackgroundNode) -> str | None:
 
 
 def already_stopped(confs: Sequence[Path]) -> str | None:
-    """For `stop`. Without any configuration, the command may have run in the wrong directory, so it still fails."""
+    """Return the line to print if `stop` finds no node running, or else None.
+
+    The result is also None without any configuration, so that `stop` still fails if it was run in the wrong directory.
+    """
     directories = [Path(load(conf, to_start=False).settings.data_dir) for conf in confs]
     if not directories or any(is_in_use(each / LOCK_FILE) for each in directories):
         return None
@@ -131,14 +139,20 @@ def already_stopped(confs: Sequence[Path]) -> str | None:
 
 
 def already_removed(asked: Address, target: Address, identifier: NodeId | None) -> str | None:
-    """For `remove`, which asks the node at `asked`. An address that never had a member is not taken for removed."""
+    """Return the line to print if `remove` finds the node at `target` removed already, or else None.
+
+    This asks the node at `asked`. An address that never had a member does not count as removed.
+    """
     if (asked == target and _is_removed_here(target, identifier)) or is_removed(asked, target, identifier):
         return f"{UNCHANGED}: the node at {address_text(target)} was removed"
     return None
 
 
 def _is_removed_here(target: Address, identifier: NodeId | None) -> bool:
-    """On the machine of a removed node, no member responds any more. But its directory records the removal."""
+    """Tell whether the data directory on this machine records that the node at `target` was removed.
+
+    This is needed because, on the machine of a removed node, no member responds any more.
+    """
     try:
         identity = decode_identity(Path(configured_node().data_dir, IDENTITY_FILE).read_bytes())
     except (OSError, ClusterError):

@@ -22,13 +22,13 @@ COLOURS = (12, 10, 9, 14, 13, 11)
 """The bright colours of a terminal, as ANSI numbers."""
 TICKS = 4
 POINTS_MAX = 2_000
-"""A terminal cannot show more points of one curve."""
+"""The approximate limit on the points drawn for one curve, because a terminal cannot show more."""
 
 Curve = tuple[str, NDArray[np.datetime64], NDArray[np.float64]]
 
 
 def curves_of(result: Result) -> list[Curve]:
-    """The numeric columns in the order of time; raises `CommandRefused` if there is nothing to draw."""
+    """Return a curve for each numeric column, sorted by time. Raises `CommandRefused` if there is nothing to draw."""
     if not result.has_time:
         result.close()
         raise CommandRefused("only a result with times can be drawn: raw values, FILL or GROUP BY a time window")
@@ -49,7 +49,7 @@ def curves_of(result: Result) -> list[Curve]:
 
 
 def draw_in_terminal(curves: list[Curve], width: int, height: int = HEIGHT, zone: tzinfo = UTC) -> Text:
-    """The curves in colours, below their names; times are in `zone`."""
+    """Render the curves as coloured text below a legend, with times in `zone`."""
     figure = plotext.figure
     figure.clear()
     figure.theme("simple")
@@ -74,7 +74,7 @@ def draw_in_terminal(curves: list[Curve], width: int, height: int = HEIGHT, zone
 
 
 def _drawn_rows(times: NDArray[np.datetime64]) -> tuple[NDArray[np.intp], list[int]]:
-    """A sample of the rows of a curve, and the positions in the sample that are not joined to the one before."""
+    """Choose the rows of a curve to draw, and return them with the positions among them at which the line breaks."""
     firsts = np.array(first_after_outages(times), np.intp)
     if len(firsts) > POINTS_MAX:
         longest = np.argsort(times[firsts] - times[firsts - 1])[-POINTS_MAX:]

@@ -19,7 +19,7 @@ KEYWORDS = RESERVED | {
 }  # fmt: skip
 COMMANDS = ("\\dialect", "\\h", "\\i", "\\plot", "\\q")
 _END_OF = dict.fromkeys(FUNCTIONS, "(") | dict.fromkeys(KEYWORDS, " ")
-"""What follows a function or a keyword."""
+"""The character that is added after a completed word: a parenthesis for a function, and a space for a keyword."""
 PATHS_KEPT_S = 30.0
 COMPLETIONS_MAX = 200
 
@@ -27,7 +27,10 @@ _WORD = re.compile(r"(?:[\w.\\]|`[^`]*`?)*\Z")
 
 
 class SqlCompleter(Completer):
-    """Asks the server for paths at most every half minute. Without an answer it completes no paths."""
+    """The tab completer of the SQL prompt.
+
+    It asks the server for paths at most every 30 seconds, and completes no paths if that request fails.
+    """
 
     def __init__(self, paths: Callable[[], list[str]], *, now_s: Callable[[], float] = time.monotonic) -> None:
         self._ask = paths
@@ -49,7 +52,7 @@ class SqlCompleter(Completer):
             yield Completion(text, start_position=-len(word))
 
     def candidates(self, word: str) -> list[str]:
-        """The completions of `word`, whatever its case: keywords, functions, series, or the next node of a path."""
+        """Return the completions of `word`, ignoring case: keywords, functions, series, or the next node of a path."""
         if not word:
             return []
         if word.startswith("\\"):
@@ -79,5 +82,8 @@ def _plain(text: str) -> str:
 
 
 def _next_node(path: str, length: int) -> str:
-    """The beginning of a path up to the end of the node in which `length` characters end."""
+    """Return the shortest prefix of a path that ends with a whole node and has at least `length` characters.
+
+    Backquotes are not counted.
+    """
     return next(above for above in accumulate(nodes_of(path), "{}.{}".format) if len(_plain(above)) >= length)

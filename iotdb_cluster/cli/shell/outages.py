@@ -9,15 +9,21 @@ import numpy as np
 from numpy.typing import NDArray
 
 OUTAGE_FACTOR = 3
-"""A pause is an outage if it is more than this many usual intervals long. So jitter and a lost point are none."""
+"""The number of usual intervals that a pause must exceed to count as an outage.
+
+Jitter and a single lost point therefore do not count.
+"""
 NEIGHBOURS = 8
-"""The usual interval comes from this many intervals on each side of a pause, because a series may change its rate."""
+"""The number of intervals on each side of a pause from which the usual interval is estimated.
+
+Only nearby intervals are used, because a series may change its rate.
+"""
 LEAST_NEIGHBOURS = 3
-"""With fewer intervals on a side, these may all be outages themselves."""
+"""The fewest intervals that one side of a pause needs for an estimate. Fewer might all be outages themselves."""
 
 
 def first_after_outages(times: NDArray[np.datetime64]) -> list[int]:
-    """The position of the first point after each outage. The times are ascending."""
+    """Return the index of the first point after each outage. `times` must be ascending."""
     intervals = np.diff(times.astype(np.int64))
     # An outage is much longer than at least one interval near it. This test spares most intervals the medians.
     shortest = intervals.copy()

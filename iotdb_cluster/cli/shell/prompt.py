@@ -1,4 +1,4 @@
-"""The prompt, with history, completion and paging."""
+"""The interactive SQL prompt, with history, completion and paging."""
 
 import os
 import re
@@ -20,11 +20,11 @@ from iotdb_cluster.sql.rules import RULES
 HISTORY_VARIABLE = "IOTDB_HISTORY"
 HISTORY_FILE = "~/.iotdb_cluster_history"
 _MAY_HAVE_PASSWORD = re.compile(r"\b(?:CREATE|ALTER)\s+USER\b|\b(?:USER|PASSWORD)\b.*['\"]", re.IGNORECASE | re.DOTALL)
-"""Also finds statements with a typing error."""
+"""Matches statements that may contain a password, even if they have a typing error."""
 
 
 class _PrivateHistory(FileHistory):
-    """Only its owner reads it, and it leaves out statements with a password."""
+    """A history file that only its owner can read, and that leaves out statements with a password."""
 
     def __init__(self, file: Path) -> None:
         super().__init__(file)
@@ -87,7 +87,7 @@ def ask_to_continue() -> bool:
 
 
 def ask_to_confirm(message: str) -> bool:
-    """Ask before a statement deletes something. Only `y` and `yes` agree."""
+    """Ask the user to confirm a statement that deletes something. Only `y` and `yes` count as consent."""
     asked: PromptSession[str] = PromptSession()
     try:
         return asked.prompt(f"{message} Continue? [y/N] ").strip().lower() in ("y", "yes")

@@ -28,7 +28,7 @@ from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.messages.wording import plural
 
 _PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
-"""The file at the start of the arguments of `\\plot`. Its path may have spaces, with or without quotes."""
+"""Matches the PNG file at the start of the arguments of `\\plot`. Its path may have spaces, with or without quotes."""
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.
@@ -47,7 +47,7 @@ A statement ends with ; or where it is complete; an empty line sends what is the
   exit, quit, \\q                  leave (so does Ctrl-D); Ctrl-C ends a query that runs
 """
 WORDS = {"help": "\\h", "?": "\\h", "exit": "\\q", "quit": "\\q"}
-"""Words that new users type at a prompt. No statement begins with them."""
+"""Words that new users type at a prompt, with the commands that they stand for. No statement begins with them."""
 TABLE = "table"
 
 INCLUDE_DEPTH = 8
@@ -58,7 +58,10 @@ class Quit(Exception):
 
 
 class Statements:
-    """Runs statements in order; raises `RequestError` or `CommandRefused` for the first one that fails."""
+    """The runner of SQL statements and backslash commands.
+
+    It runs them in order, and raises `RequestError` or `CommandRefused` for the first one that fails.
+    """
 
     def __init__(
         self,
@@ -71,9 +74,10 @@ class Statements:
         go_on: Callable[[], bool] | None = None,
         confirm: Callable[[str], bool] | None = None,
     ) -> None:
-        """`go_on` is called between two screens of rows. Without it, rows are not paged, and times are not shown.
+        """Create a runner that shows results on `console`, or writes them to `output`.
 
-        `confirm` asks a question before a statement deletes something.
+        `go_on` is called between two screens of rows. Without it, rows are not paged, and elapsed times are not shown.
+        `confirm` asks the user before a statement deletes something.
         """
         self._session = session
         self._console = console
@@ -86,10 +90,10 @@ class Statements:
         self._depth = 0
         self._paused_s = 0.0
         self._has_default_of_prompt = False
-        """True while the dialect is the current one only because the prompt starts in it."""
+        """True while the session uses the current dialect only because that is the prompt's default."""
 
     def begin_prompt(self) -> None:
-        """People at a terminal get the current dialect, unless they have chosen one."""
+        """Switch to the current dialect for the interactive prompt, unless the user has chosen a dialect."""
         if not self._session.has_chosen_dialect:
             self._switch_dialect(SqlDialect.CURRENT)
             self._has_default_of_prompt = True
@@ -139,7 +143,7 @@ class Statements:
 
     @contextmanager
     def _cancelled_when_interrupted(self) -> Iterator[None]:
-        """Let Ctrl-C cancel the query on the node. The connection is closed, since its answer may still arrive."""
+        """Let Ctrl-C cancel the query on the node. The connection is closed, because the response may still arrive."""
         try:
             yield
         except KeyboardInterrupt:
@@ -170,7 +174,7 @@ class Statements:
             sys.stdout.buffer.flush()
 
     def _pause(self) -> bool:
-        """Ask whether to go on; the time until the answer is none of the statement."""
+        """Ask whether to show more rows. The time spent waiting for the user is not counted as the statement's."""
         assert self._go_on is not None
         begun = time.perf_counter()
         try:
@@ -249,6 +253,9 @@ class Statements:
 
 
 def _path_of(argument: str) -> Path:
-    """A terminal puts quotes around the path of a file that is dropped into it."""
+    """Turn an argument into a path, without surrounding quotes.
+
+    A terminal adds such quotes when a file is dropped into it.
+    """
     is_quoted = argument.startswith(("'", '"')) and argument.endswith(argument[0])
     return Path(argument[1:-1] if is_quoted else argument)

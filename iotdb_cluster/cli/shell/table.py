@@ -16,13 +16,16 @@ from iotdb_cluster.client.tables.arrow import in_pieces, with_blob_texts
 from iotdb_cluster.types.paths import ROOT
 
 TABLE_ROWS = 500
-"""Rows of one table if the output is not paged."""
+"""The number of rows in one table if the output is not paged."""
 
 LABEL_WIDTH = 22
-"""A longer path is broken after its dots, into lines of this width."""
+"""The width at which a path in a column heading is wrapped, after one of its dots."""
 
 NAME_WIDTH = 32
-"""A longer name is broken anywhere. The names of the columns of SHOW statements are shorter."""
+"""The width at which a name in a column heading is wrapped, at any character.
+
+The column names of SHOW statements are shorter than this.
+"""
 
 BESIDE_CELL = 2
 
@@ -64,7 +67,7 @@ def show_table(
 
 
 def _key_count(result: Result) -> int:
-    """How many columns at the front tell the rows apart: the time, and a name such as that of a series or a device."""
+    """Count the leading columns that identify a row: the time, and a name such as that of a series or a device."""
     count = int(result.has_time)
     is_string = pa.string() in result.schema.types[count : count + 1]
     has_name = is_string and f"{ROOT}." not in result.columns[0]
@@ -72,7 +75,10 @@ def _key_count(result: Result) -> int:
 
 
 def _column_groups(labels: list[str], columns: list[list[str]], width: int, key_count: int) -> Iterator[list[int]]:
-    """Groups of columns that fit into the width, each with the keys first. A column that is too wide is alone."""
+    """Split the columns into groups that fit into `width`, and yield the column indexes of each group.
+
+    Every group begins with the key columns. A column that is too wide gets a group of its own.
+    """
     widths = [
         BESIDE_CELL + max(map(cell_len, (*lines_of_label(label), *columns[at]))) for at, label in enumerate(labels)
     ]
@@ -101,7 +107,7 @@ def _table(labels: list[str], rows: Iterable[Sequence[str]], right: list[bool]) 
 
 
 def lines_of_label(label: str) -> list[str]:
-    """The lines of a heading. A long path is broken after its dots, a long name anywhere."""
+    """Wrap a column heading into lines. A long path is broken after its dots, and a long name anywhere."""
     lines = [""]
     for name in re.findall(r"[^.]*\.|[^.]+$", label):
         if lines[-1] and cell_len(lines[-1] + name) > LABEL_WIDTH:

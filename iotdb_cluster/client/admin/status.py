@@ -262,9 +262,7 @@ def first_responding(addresses: Sequence[Address]) -> Address:
 def meta_port_behind(client_ports: Sequence[Address]) -> Address:
     """Find the meta port of a node at one of these client ports, preferring a node that knows its cluster.
 
-    Raises `CommandRefused`.
-
-    No port is guessed, because a host may run several clusters.
+    No port is guessed, because a host may run several clusters. Raises `CommandRefused`.
     """
     blind, reasons = [], []
     for client_port in client_ports:

@@ -24,9 +24,10 @@ class Problem:
     """The name of this kind of problem, such as `node_silent`. Scripts and alerts rely on it, so it never changes."""
     severity: Severity
     subject: str
-    """What is affected: `cluster`, `node ADDRESS`, `group NAME`, `move NUMBER`, `query NAME` or `job KIND NAME`.
+    """What is affected, such as `cluster`, `node ADDRESS` or `group NAME`.
 
-    The subject appears as a label in the metrics, which anyone can read without a login.
+    The other forms are `move NUMBER`, `query NAME`, `job KIND NAME` and `pipe DIRECTION NAME`. The subject appears as a
+    label in the metrics, which anyone can read without a login.
     """
     message: str
     """The cause, the values and the remedy, in sentences that can stand without the subject."""

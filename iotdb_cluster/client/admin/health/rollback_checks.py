@@ -1,6 +1,6 @@
 """Health checks for the problems that follow a rollback of all machines to VM snapshots.
 
-See docs/vm-snapshots.md, "All machines go back".
+The guide describes this situation (docs/vm-snapshots.md, "All machines go back").
 """
 
 from collections.abc import Iterator
