@@ -1,4 +1,4 @@
-"""The main job: load real data into a local cluster, lose, add and remove nodes, and compare every point.
+"""The demo, which loads real data into a local cluster, loses, adds and removes nodes, and compares every point.
 
 It may import everything, and nothing imports it.
 """

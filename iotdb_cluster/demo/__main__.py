@@ -1,4 +1,4 @@
-"""Runs the main job: `iotdb-cluster demo`."""
+"""The entry point of `iotdb-cluster demo`."""
 
 from pathlib import Path
 from typing import Annotated, Literal

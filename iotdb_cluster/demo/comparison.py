@@ -22,7 +22,7 @@ READERS = 4
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result for one site on one node. `fault` is empty if all points are equal."""
+    """The result of comparing one site's data on one node with the files. `fault` is empty if all points are equal."""
 
     site: Site
     node: str
@@ -32,7 +32,7 @@ class Comparison:
 
 
 def differences(expected: Points, found: Points) -> tuple[int, int, int]:
-    """How many points are missing, are too many, and differ in their type or in any bit."""
+    """Count the points that are missing, that are extra, and that differ in their type or in any bit."""
     _, left, right = np.intersect1d(expected.times, found.times, return_indices=True)
     different = len(left)
     if expected.values.dtype == found.values.dtype:
@@ -68,7 +68,7 @@ def tell_temperatures(comparisons: Sequence[Comparison], plot: Path, console: Co
 
 
 def comparison_table(comparisons: Sequence[Comparison]) -> Table:
-    """A row for each site: its temperatures, and the result for each node."""
+    """Build a table with one row for each site: its temperatures, and the result on each node."""
     table = titled_table(
         "points of 12 series, temperature in °C, and each node's result",
         *(Column(name, no_wrap=True) for name in ("site", "station")),
@@ -90,7 +90,7 @@ def comparison_table(comparisons: Sequence[Comparison]) -> Table:
 
 
 def tell_verdict(comparisons: Sequence[Comparison], console: Console) -> bool:
-    """Print whether all points are equal; True if they are."""
+    """Print whether all points are equal, and return True if they are."""
     points = sum(each.points for each in comparisons)
     count = len({each.node for each in comparisons})
     bad = [each for each in comparisons if each.fault]

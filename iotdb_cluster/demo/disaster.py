@@ -19,7 +19,7 @@ SITES_OF_EACH_HALF = 3
 
 
 def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
-    """Run the scene on a cluster that is not started yet; True if a new cluster has every point at the end."""
+    """Run the scene on a cluster that is not started yet. Return True if a new cluster has every point at the end."""
     sites = load_sites(data)[: 2 * SITES_OF_EACH_HALF]
     survivor, *burnt = cluster.nodes
     dropped, emptied = sites[0].path, sites[1]
@@ -76,7 +76,7 @@ def _load(cluster: LocalCluster, sites: list[Site]) -> None:
 
 
 def _destroy(cluster: LocalCluster, node: LocalNode) -> None:
-    """Only the configuration stays, for the machine that replaces this one."""
+    """Kill a node and delete its data. Only the configuration stays, for the machine that replaces this one."""
     cluster.kill(node)
     (node.directory / "identity").unlink()
     for name in ("raft", "data"):

@@ -30,7 +30,7 @@ PAUSE_S = 0.4
 
 
 def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
-    """Run the scene on a cluster that is not started yet; True if nothing is missing, doubled or different."""
+    """Run the scene on a cluster that is not started yet. Return True if no point is missing, extra or different."""
     sites = load_sites(data, DATABASE)
     line = TimeLine(console)
     with line.step(f"{len(cluster.nodes)} nodes are started"):
@@ -105,7 +105,7 @@ def _restart(cluster: LocalCluster, line: TimeLine) -> None:
 
 
 def wrong_beats(node: LocalNode, written: Mapping[str, int]) -> Iterator[str]:
-    """The series of the steady writers that a node does not have as they were written."""
+    """Yield the series of the steady writers whose points on this node differ from what was written."""
     with SeriesReader((node.ip, node.meta_port)) as reader:
         for site, count in written.items():
             numbers = np.arange(1, count + 1)

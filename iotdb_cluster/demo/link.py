@@ -1,4 +1,4 @@
-"""A bad network link on loopback: a TCP relay with a rate and a delay, which can be cut."""
+"""Simulates a bad network link on loopback: a TCP relay with a rate limit and a delay, which can be cut."""
 
 import queue
 import socket
@@ -11,16 +11,23 @@ from iotdb_cluster.client.connections.failover import Address
 
 PART_BYTES = 1_400
 BUFFER_BYTES = 8 * 1024
-"""The relay takes bytes no faster than it passes them on, so a sender sees its progress as on a real link."""
+"""The size of the relay's receive buffer under a rate limit.
+
+The buffer is small, so that the relay accepts bytes no faster than it passes them on, and a sender sees its progress as
+on a real link.
+"""
 
 
 class Link:
-    """Relays each connection to its `address` on to `target`. `kbit` limits each direction of a connection."""
+    """A TCP relay that forwards connections from its `address` to `target`.
+
+    `kbit` limits the rate of each direction of a connection.
+    """
 
     def __init__(self, target: Address, *, kbit: float | None = None, round_trip_s: float = 0.0) -> None:
         self.target = target
         self.sent_bytes = 0
-        """How much has gone to the target."""
+        """The number of bytes that have been relayed to the target."""
         self.received_bytes = 0
         self._kbit = kbit
         self._delay_s = round_trip_s / 2
@@ -42,7 +49,7 @@ class Link:
         _end(self._listener)
 
     def cut(self) -> None:
-        """End all connections, and each new one, until `restore`."""
+        """Close all connections, and close each new one until `restore` is called."""
         self._is_up = False
         self._end_connections()
 
@@ -50,7 +57,7 @@ class Link:
         self._is_up = True
 
     def fail_after(self, count: int | None) -> None:
-        """End all connections once, when so many more bytes have passed in both directions together."""
+        """Make the link fail once, after `count` more bytes have passed in both directions together."""
         self._fails_after_bytes = count
 
     def _end_connections(self) -> None:
@@ -96,7 +103,7 @@ class Link:
         under_way.put((time.monotonic() + self._delay_s, b""))
 
     def _passed(self, part: bytes, is_sent: bool) -> bytes:
-        """The bytes of a part that get through before the link fails."""
+        """Count a chunk of data, and return those of its bytes that get through before the link fails."""
         with self._guard:
             if (left := self._fails_after_bytes) is not None:
                 self._fails_after_bytes = left - len(part) if left >= len(part) else None

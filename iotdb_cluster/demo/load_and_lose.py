@@ -1,4 +1,7 @@
-"""The scene of `make run`: a node dies during a load, a fourth joins, and one is removed. Every point is compared."""
+"""The default scene, which `make run` shows: a node dies during a load, a fourth joins, and one is removed.
+
+At the end, every point is compared.
+"""
 
 import time
 from collections import Counter
@@ -20,11 +23,11 @@ from iotdb_cluster.types.status.report import Report
 
 NODE_COUNT = 3
 LOSE_AT, RETURN_AT = 0.5, 0.75
-"""The shares of acknowledged tablets at which the node is killed, and started again."""
+"""The fractions of the tablets that are acknowledged when the node is killed, and when it is started again."""
 
 
 def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
-    """Run the scene on a cluster that is not started yet; True if nothing is missing or different."""
+    """Run the scene on a cluster that is not started yet. Return True if nothing is missing or different."""
     sites = load_sites(data)
     line = TimeLine(console)
     with line.step(f"{NODE_COUNT} nodes are started"):
@@ -51,7 +54,10 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
 
 
 def node_to_remove(nodes: list[LocalNode], restarted: LocalNode) -> LocalNode:
-    """The restarted node stays, so that its points are compared. So does the first, which has the default ports."""
+    """Choose the node to remove.
+
+    The restarted node stays so that its points get compared, and the first node stays because it has the default ports.
+    """
     return next(node for node in reversed(nodes[1:]) if node is not restarted)
 
 
@@ -67,7 +73,7 @@ def _spread(cluster: LocalCluster, sites: list[Site], line: TimeLine) -> None:
 
 
 def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Console) -> LocalNode:
-    """Load everything; kill the node that leads most groups half way, and start it again. Returns that node."""
+    """Load all sites, kill the node that leads the most groups halfway through, restart it, and return it."""
     columns = (TextColumn(INDENT + "{task.description}"), BarColumn(), MofNCompleteColumn())
     with Progress(*columns, console=console) as progress:
         task = progress.add_task("tablets", total=loader.total)

@@ -27,7 +27,10 @@ from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.types.identity import NodeId
 
 UNEVEN = 0.4
-"""How far the share of a node may be from an even one. So few devices cannot be divided more evenly."""
+"""How far a node's share of the data may deviate from the mean, as a fraction.
+
+The demo has too few devices to divide them more evenly.
+"""
 
 
 def add_node(cluster: LocalCluster, line: TimeLine) -> None:
@@ -72,7 +75,7 @@ def call_remove_node(cluster: LocalCluster, leaving: LocalNode, line: TimeLine) 
 
 
 def _result_of_removal(meta: Any, node: Any, line: TimeLine, guard: StallGuard) -> int:
-    """Repeat the call while another change runs, or while the meta group elects a leader."""
+    """Call `removeNode` and return its code, retrying while another change runs or the meta group elects a leader."""
     while True:
         try:
             code: int = meta.removeNode(node)

@@ -1,4 +1,4 @@
-"""Ends the waits of a scene for lack of progress. A fixed time would be too short for some slow machine."""
+"""Lets a scene wait for as long as the cluster makes progress. A fixed timeout would be too short on a slow machine."""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from math import inf
@@ -11,11 +11,14 @@ from iotdb_cluster.types.status.report import Report
 
 STALL_S = 120
 LOOK_S = 5.0
-"""The time between two looks at the progress. They cost the nodes CPU time, too."""
+"""The time between two checks for progress. Each check costs the nodes CPU time, too."""
 
 
 class StallGuard:
-    """Guards one wait. Progress is a fact that `observe` has not given before, so going in circles is none."""
+    """A watchdog for one wait, which raises an error if there is no progress for too long.
+
+    Progress means that `observe` returns a fact that it has not returned before, so going in circles does not count.
+    """
 
     def __init__(self, awaited: str, observe: Callable[[], Iterable[Hashable]]) -> None:
         self._awaited = awaited
@@ -64,7 +67,10 @@ def _facts_of_cluster(cluster: LocalCluster) -> list[Hashable]:
 
 
 def _facts_of_node(report: Report) -> Iterator[Hashable]:
-    """Terms and log indexes are left out, because elections and writes go on beside a change that is stuck."""
+    """Yield the facts in a node's report whose change counts as progress.
+
+    Terms and log indexes are left out, because elections and writes continue even while a change is stuck.
+    """
     yield report.members, report.change, report.slots_to_move, report.start_backlog
     for group in report.groups:
         yield group.header, group.members, group.learners, group.leader is None

@@ -1,4 +1,4 @@
-"""Questions about the stations, each with the cluster's answer in SQL and the answer from the files."""
+"""Runs SQL queries about the weather stations, and checks each result against one computed from the files."""
 
 import math
 from collections.abc import Sequence
@@ -22,14 +22,14 @@ DAYS = 14
 WARM = 25
 CHART_HEIGHT = 12
 RELATIVE_TOLERANCE = 1e-6
-"""The cluster adds FLOAT values in another order."""
+"""The tolerance for comparing results. It is needed because the cluster adds FLOAT values in another order."""
 
 Row = tuple[float | int | None, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A question with both answers. With `has_time`, rows begin with the time."""
+    """A query with the cluster's result and the expected result. With `has_time`, each row begins with the time."""
 
     text: str
     site: Site
@@ -40,7 +40,7 @@ class Question:
 
     @property
     def is_right(self) -> bool:
-        """True if all rows are equal, except for rounding."""
+        """Tell whether all rows are as expected, except for rounding."""
         return len(self.answer) == len(self.expected) and all(map(_same, self.answer, self.expected))
 
     @property
@@ -49,7 +49,7 @@ class Question:
 
 
 def ask_in_sql(nodes: Sequence[LocalNode], sites: Sequence[Site], console: Console) -> bool:
-    """Ask about one site of each station, and print tables and charts; True if every answer is right."""
+    """Query one site of each station, print tables and charts, and return True if every result is right."""
     with connect(nodes) as session:
         asked = [question for site in sites[: len(STATIONS)] for question in ask_site(session, site)]
     series = [each for each in asked if len(each.answer) != 1]

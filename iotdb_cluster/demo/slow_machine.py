@@ -11,14 +11,14 @@ from iotdb_cluster.settings import Settings
 
 MEASURE_S = 0.4
 ENOUGH_ROUNDS_PER_S = 50_000
-"""The defaults work at this speed, which is about half a core of a server."""
+"""The speed of the measuring loop at which the default timeouts work. It is about half a core of a server."""
 GREATEST_FACTOR = 8
 
 _TIMEOUTS = ("heartbeat_interval_ms", "election_timeout_min_ms", "election_timeout_max_ms", "leader_stall_timeout_ms")
 
 
 def measure_slowness() -> int:
-    """The factor for the timeouts; 1 on most machines."""
+    """Measure the CPU speed, and return the factor by which to stretch the timeouts. It is 1 on most machines."""
     rounds = 0
     begun_s = time.monotonic()
     while rounds == 0 or time.monotonic() - begun_s < MEASURE_S:

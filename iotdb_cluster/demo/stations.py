@@ -12,7 +12,10 @@ from iotdb_cluster.storage.columns.frames import Points, selection_of_latest
 SITE_COUNT = 16
 STATIONS = ("greensboro", "sand_point")
 TABLET_ROWS = 96
-"""Four days. With small tablets, the load takes some seconds, in which a node can be killed."""
+"""The number of rows in a tablet, which is four days of hourly readings.
+
+With small tablets, the load takes a few seconds, during which a node can be killed.
+"""
 
 TYPES = {
     **dict.fromkeys(("ghi", "dni", "dhi", "total_sky_cover", "relative_humidity"), pa.int32()),
@@ -23,7 +26,9 @@ TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class Station:
-    """The content of a file: its tablets in order, and the points of each measurement after they are written."""
+    """The data of one weather station: its tablets in order, and the points that each measurement should
+    end up with.
+    """
 
     name: str
     tablets: list[pa.Table]
@@ -43,7 +48,10 @@ class Site:
 
 
 def load_sites(directory: Path, parent: str = "root") -> list[Site]:
-    """Sites that get the data of the stations in turn. Raises `StartRefused` if a file is missing."""
+    """Read the stations' files, and return sites that alternate between the stations.
+
+    Raises `StartRefused` if a file is missing.
+    """
     stations = [_load_station(directory / f"{name}.csv") for name in STATIONS]
     return [Site(f"{parent}.site{number:02}", stations[number % len(stations)]) for number in range(SITE_COUNT)]
 

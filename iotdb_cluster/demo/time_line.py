@@ -18,7 +18,7 @@ INDENT = " " * 10
 
 @dataclass(slots=True)
 class Step:
-    """Times are monotonic seconds."""
+    """One step of a scene, with its start and end in monotonic seconds."""
 
     what: str
     begin: float
@@ -26,7 +26,7 @@ class Step:
 
 
 class TimeLine:
-    """Prints each step when it begins, and its details below it."""
+    """The log of a scene's steps. It prints each step when the step begins, and its details below it."""
 
     def __init__(self, console: Console) -> None:
         self.begun = monotonic()

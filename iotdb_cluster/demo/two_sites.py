@@ -25,12 +25,15 @@ SOURCE, TARGET = "root.plant", "root.ulm"
 SITE_COUNT = 4
 LINK_KBIT, ROUND_TRIP_S = 1_000, 0.1
 PROGRESS_BYTES = 100_000
-"""The pipe makes progress if it sends this much. Mere attempts to connect send less."""
+"""The number of bytes that the pipe must send for that to count as progress. Mere attempts to connect send less."""
 _FAULTY = "temperature"
 
 
 def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
-    """Run the scene with a cluster that is not started yet as the station; True if the centre has every point."""
+    """Run the scene, with a cluster that is not started yet as the station.
+
+    Return True if the centre has every point at the end.
+    """
     sites = load_sites(data, SOURCE)[:SITE_COUNT]
     half = len(sites[0].station.tablets) // 2
     faulty, day = sites[0], sites[0].station.points[_FAULTY].slice(0, 24)
@@ -106,7 +109,7 @@ def _running(words: Sequence[str], console: Console) -> Iterator["subprocess.Pop
 
 
 def _details(edge: Session) -> dict[str, object]:
-    """The row of the pipe in SHOW PIPES DETAILS. It is empty until the sender has created the pipe."""
+    """Return the pipe's row in SHOW PIPES DETAILS. The row is empty until the sender has created the pipe."""
     with edge.query("SHOW PIPES DETAILS") as result:
         rows: list[dict[str, object]] = result.to_arrow().to_pylist()
     return rows[0] if rows else {}

@@ -15,12 +15,18 @@ from iotdb_cluster.demo.stations import Site
 LOADERS = 4
 BEAT_S = 0.1
 PAUSE_FACTOR = 10
-"""On a slow machine, a steady writer pauses so many times as long as a write takes. The nodes have other work, too."""
+"""The length of a steady writer's pause on a slow machine, as a multiple of the duration of a write.
+
+The pause leaves the nodes time for their other work.
+"""
 LONGEST_PAUSE_S = 5.0
 
 
 def connect(nodes: Sequence[LocalNode]) -> Session:
-    """A session that repeats writes with an unknown outcome. That is safe, because each time has one value."""
+    """Create a session that repeats writes whose outcome is unknown.
+
+    That is safe, because the demo writes only one value for each timestamp.
+    """
     addresses = [(node.ip, node.client_port) for node in nodes]
     return Session(addresses, timeout_ms=STALL_S * 1000, repeatable=True, time_zone="UTC", dialect="2020")
 
@@ -32,28 +38,28 @@ def create_databases(nodes: Sequence[LocalNode], sites: Sequence[Site]) -> None:
 
 
 class Writers:
-    """Threads that note the times of their writes, in monotonic seconds."""
+    """A set of writer threads that record the times of their writes, in monotonic seconds."""
 
     def __init__(self) -> None:
         self.acknowledged: list[tuple[float, float, str]] = []
-        """Begin, acknowledgement and site of each write."""
+        """The start time, the acknowledgement time and the site of each write."""
         self._threads: list[threading.Thread] = []
         self._error: Exception | None = None
 
     def join(self) -> None:
-        """Raises the error of a thread that failed."""
+        """Wait for all threads to finish, and raise the error of a thread that has failed."""
         for thread in self._threads:
             thread.join()
         if self._error is not None:
             raise self._error
 
     def longest_wait_s(self, since: float, until: float = float("inf")) -> tuple[float, str]:
-        """The longest write that was under way between `since` and `until`, and its site."""
+        """Return the duration and the site of the longest write that was under way between `since` and `until`."""
         waits = [(end - begin, site) for begin, end, site in self.acknowledged if end >= since and begin < until]
         return max(waits, default=(0.0, ""))
 
     def longest_silence_s(self, since: float) -> float:
-        """The longest time without any acknowledgement, up to the last one."""
+        """Return the longest time without any acknowledgement, from `since` up to the last acknowledgement."""
         ends = sorted({since, *(end for _, end, _ in self.acknowledged if since < end)})
         return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)
 
@@ -75,9 +81,10 @@ class Writers:
 
 
 class Loader(Writers):
-    """Writes the tablets of each site in order.
+    """The threads that write the tablets of each site in order.
 
-    With `pause_s` between them, the load lasts until `hurry`, however slow the machine is: its last tablets wait.
+    With `pause_s`, they pause between tablets, and hold each site's last tablet back until `hurry` is called. So the
+    load lasts until then, however slow the machine is.
     """
 
     def __init__(self, sites: Sequence[Site], nodes: Sequence[LocalNode], pause_s: float = 0.0) -> None:
@@ -116,7 +123,9 @@ class Loader(Writers):
 
 
 class SteadyWriters(Writers):
-    """Writes 1, 2, 3, ... to the series `beat.number` of each site, at the same times in milliseconds.
+    """The threads that keep writing 1, 2, 3, ... to each site's series `beat.number`.
+
+    Each number is also its own timestamp, in milliseconds.
 
     This shows what clients notice, and that no write is lost. The writers connect again when `nodes` changes.
     """

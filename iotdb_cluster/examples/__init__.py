@@ -1,4 +1,4 @@
-"""Files that users take from the package: sample data, Grafana dashboards, alert rules and a script."""
+"""Example files that ship with the package: sample data, Grafana dashboards, alert rules and a script."""
 
 from pathlib import Path
 
