@@ -1,4 +1,4 @@
-"""The answer of a query: its columns, and pages of rows."""
+"""The result of a query: its columns, and its rows in pages."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -13,12 +13,12 @@ from iotdb_cluster.storage.columns.values import TIME, array_of
 from iotdb_cluster.types.schema import DataType
 
 Cell = str | int | float | None
-"""A cell of `table_answer`."""
+"""The value of one cell in the rows that `table_answer` takes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The columns of a query, as the client sees them, and its rows.
+    """The result of a query: its columns as the client sees them, and its rows.
 
     `pages` has one stream for all distinct columns. If the answer is not `aligned`, it has one for each column.
     """
@@ -30,9 +30,9 @@ class Answer:
     aligned: bool = True
     on_close: Callable[[], None] | None = None
     warnings: Sequence[str] = ()
-    """What the user should know about the query. A later page may add to it."""
+    """Warnings for the user about the query. Reading a later page may add more."""
     unmatched: Sequence[tuple[str, str]] = ()
-    """As `BoundQuery.unmatched`."""
+    """The selected names that match no series. See `BoundQuery.unmatched`."""
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""
@@ -49,7 +49,7 @@ def table_answer(
     *,
     times: Sequence[int] | None = None,
 ) -> Answer:
-    """An answer whose rows are in memory, for statements that read no points. Most have no `times`."""
+    """Build a result from rows in memory, for statements that read no points. Most such results have no `times`."""
     known = list(rows)
     data_types = tuple([data_type for _, data_type in columns])
     made = Rows(
@@ -62,7 +62,7 @@ def table_answer(
 def rows_answer(
     columns: Sequence[tuple[str, DataType]], rows: Rows, operation: str = "SHOW", *, has_time: bool = False
 ) -> Answer:
-    """As `table_answer`, for rows that are in columns already."""
+    """Build a result like `table_answer`, from rows that are already arranged in columns."""
     output = tuple([OutputColumn(label, data_type) for label, data_type in columns])
     stream = in_memory(rows, tuple([data_type for _, data_type in columns]))
     return Answer(output, operation, (Pages(stream),), has_time=has_time)

@@ -1,4 +1,7 @@
-"""What the time-weighted aggregates of a query had to assume. A SELECT warns of it, and a continuous query lists it."""
+"""The assumptions that the time-weighted aggregates of a query had to make about the data.
+
+A SELECT reports them as warnings, and a continuous query lists them.
+"""
 
 from datetime import tzinfo
 from enum import Enum, auto
@@ -19,7 +22,7 @@ class Assumption(Enum):
     LONG_GAP = auto()
     """A counter has changed across a gap that is too long, so its step is left out."""
     OPEN_END = auto()
-    """The range has no end, and the time after the last point has much weight."""
+    """The time range has no end, and the time after the last point weighs heavily in the result."""
 
 
 _WARNINGS = {
@@ -50,7 +53,10 @@ _WARNINGS = {
 
 
 class Assumptions:
-    """Nothing here is a count, because windows may overlap, and a read may be repeated."""
+    """The assumptions that one query has made, with the series and the time range that each one affects.
+
+    Nothing is counted here, because windows may overlap and a read may be repeated.
+    """
 
     def __init__(self) -> None:
         self.times: dict[Assumption, dict[str, tuple[int, int]]] = {}

@@ -19,14 +19,17 @@ from iotdb_cluster.types.precision import Precision
 CONSISTENCY_STRONG = "strong"
 
 CLIENT_CHECK_MS = 200
-"""A running query looks this often whether its client is still there."""
+"""How often a running query checks whether its client is still connected."""
 
 MEMORY_CHECK_BYTES = 8 * MIB
-"""A query looks at the machine's memory whenever it has grown by so much. A smaller query is never refused."""
+"""The growth after which a query checks the machine's free memory. A smaller query is never refused by that check."""
 COPIES_AT_ONCE = 2
-"""A sort or a join of batches briefly needs so many further copies of what it holds."""
+"""How many additional copies of its data a query briefly needs to sort or join batches."""
 BATCH_DIVISOR = 8
-"""A batch or page of results takes at most 1/8 of the limit. It is joined, packed and framed, which makes copies."""
+"""The divisor that limits a batch or page of results to 1/8 of the query's memory limit.
+
+A page is joined, packed and framed, and these steps make copies.
+"""
 
 
 class QueryEnded(RequestError):
@@ -54,7 +57,7 @@ class QueryTooLarge(RequestError):
 
 
 class BatchTooLarge(Exception):
-    """The strings in a batch of results are too long. Whoever has begun the batch computes its parts instead."""
+    """The strings in a batch of results are too long. The code that began the batch computes it in parts instead."""
 
 
 @dataclass(slots=True)
@@ -68,7 +71,7 @@ class Guard(Protocol):
 
     @property
     def spare_bytes(self) -> int:
-        """The memory that the query may still take."""
+        """Return the memory that the query may still take."""
 
     def check(self) -> None:
         """Raise `RequestError` if the query must stop."""
@@ -77,10 +80,10 @@ class Guard(Protocol):
         """Record how much memory an operator holds now. Raises `RequestError` if all together hold too much."""
 
     def batch(self, *, is_divisible: bool) -> AbstractContextManager[None]:
-        """Count the strings of the results that the body computes."""
+        """Return a context manager that counts the bytes of the result strings that are computed inside it."""
 
     def count_strings(self, size_bytes: int) -> None:
-        """Add to the strings of the innermost `batch`, if there is one. Raises if they get too long."""
+        """Add to the string bytes of the innermost `batch`, if there is one. Raises if the strings get too long."""
 
 
 class QueryContext:
@@ -118,16 +121,19 @@ class QueryContext:
         self._batches: list[_Batch] = []
         self._others = others
         self._checked_bytes = 0
-        """What the query held when it last told the `others`."""
+        """The bytes that the query held when it last reported to `others`, the node's record of large queries."""
         self.is_abandoned: Callable[[], bool] = lambda: False
-        """True if the client has disconnected."""
+        """A function that tells whether the client has disconnected."""
         self._client_seen_ms = clock.now_ms()
         self._admission: Admission | None = None
         self._user: str | None = None
         self.has_begun = False
         """True once the query has sent or written rows. An overloaded node then delays it, but does not refuse it."""
         self.present: int | None = None
-        """The time beyond which no value holds. None stands for the time of day at which the query is planned."""
+        """The timestamp after which no value is held in time-weighted aggregates.
+
+        None means the time at which the query is planned.
+        """
         self.rise_gap: int | None = None
         """The longest gap that `increase` bridges if it has no 'max_gap'. Only continuous queries have such a bound."""
         self.assumptions = Assumptions()
@@ -136,17 +142,17 @@ class QueryContext:
 
     @property
     def is_strong(self) -> bool:
-        """True when reads are linearizable."""
+        """Tell whether the reads of this query are linearizable."""
         return self.consistency == CONSISTENCY_STRONG
 
     @property
     def left_ms(self) -> int:
-        """The remaining time of the current call."""
+        """Return the time that is left for the current call."""
         return self.deadline.left_ms(self.clock.now_ms())
 
     @property
     def spare_bytes(self) -> int:
-        """The memory that the query may still take."""
+        """Return the memory that the query may still take."""
         return self._limit_mb * MIB - self._held_bytes
 
     def begin_call(self) -> None:
@@ -154,23 +160,29 @@ class QueryContext:
         self.deadline = Deadline.after(self.clock, self._timeout_ms)
 
     def take_turns(self, admission: Admission, user: str | None, *, is_heavy: bool = False) -> None:
-        """Make each call wait for a permit as soon as it turns out to be heavy. `user` is None for another node."""
+        """Put the query under admission control: each call waits for a permit as soon as it turns out to be heavy.
+
+        `user` is None if the caller is another node.
+        """
         self._admission = admission
         self._user = user
         self._wait_if_heavy(is_known=is_heavy)
 
     def begin_writing(self) -> None:
-        """A statement that has begun to write finishes, even if its client leaves."""
+        """Record that the statement has begun to write.
+
+        From now on it runs to its end, even if its client disconnects.
+        """
         self.has_begun = True
         self.is_abandoned = lambda: False
 
     def end(self, why: str) -> None:
-        """Make the query fail at its next check. The first reason counts."""
+        """Make the query fail at its next check. If this is called several times, the first reason is kept."""
         if self._ended is None:
             self._ended = QueryEnded(why)
 
     def kill(self) -> None:
-        """As `end`, for KILL QUERY."""
+        """Make the query fail at its next check with `QueryKilled`, for KILL QUERY."""
         self._ended = self._ended or QueryKilled()
 
     def check(self) -> None:
@@ -217,7 +229,7 @@ class QueryContext:
 
     @contextmanager
     def batch(self, *, is_divisible: bool) -> Iterator[None]:
-        """Count the strings of the results that the body computes."""
+        """Count the bytes of the result strings that are computed inside the `with` block."""
         self._batches.append(_Batch(is_divisible))
         try:
             yield
@@ -225,9 +237,10 @@ class QueryContext:
             self._batches.pop()
 
     def count_strings(self, size_bytes: int) -> None:
-        """Add to the strings of the innermost `batch`, if there is one.
+        """Add to the string bytes of the innermost `batch`, if there is one.
 
-        Raises `BatchTooLarge` if it must be divided. One that cannot may reach the limit, and raises `QueryTooLarge`.
+        Raises `BatchTooLarge` if the batch must be divided. A batch that cannot be divided may grow up to the query's
+        memory limit, and then `QueryTooLarge` is raised.
         """
         if not self._batches:
             return
@@ -246,7 +259,11 @@ class QueryContext:
         )
 
     def _check_machine(self, others: LargeQueries, *, is_growing: bool) -> None:
-        """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""
+        """Report this query's memory use, and raise `QueryTooLarge` if it has grown while the machine is short of
+        memory.
+
+        Each query has its own limit, but many at once could take all memory, and the kernel would kill the node.
+        """
         has_grown = is_growing and self._held_bytes > self._checked_bytes
         self._checked_bytes = self._held_bytes if self._held_bytes >= MEMORY_CHECK_BYTES else 0
         all_mb = others.note(self, self._checked_bytes // MIB)

@@ -20,16 +20,16 @@ class NoSuchQuery(RequestError):
 
 
 class OpenQuery:
-    """One query of one session. Only one call at a time may use it.
+    """An open query of one session. Only one call at a time may use it.
 
-    `end` closes it at once if no call uses it. Otherwise the call closes it when it returns, because a stream must not
-    be closed while a call reads from it.
+    `end` closes the query at once if no call is using it. Otherwise that call closes the query when it returns, because
+    a stream must not be closed while a call reads from it.
     """
 
     def __init__(
         self, context: QueryContext, session_id: int, statement_id: int, user: str, listed: RunningQuery
     ) -> None:
-        """`listed` is what SHOW QUERIES tells about it when it begins."""
+        """Create the query. `listed` is its entry in SHOW QUERIES at the moment when it begins."""
         self.context = context
         self.session_id = session_id
         self.statement_id = statement_id
@@ -38,14 +38,14 @@ class OpenQuery:
         self.opened_at_ms = self.last_used_ms = 0
         self.is_beyond_limit = False
         self.answer: Answer | None = None
-        """None until the query is planned, and after it was closed."""
+        """The result of the query. None until the query is planned, and after it was closed."""
         self._guard = threading.Lock()
         self._is_used = False
         self._is_ended = False
 
     @property
     def id(self) -> int:
-        """The id that the client uses."""
+        """Return the id by which the client refers to the query."""
         return self.context.id
 
     @contextmanager
@@ -68,7 +68,10 @@ class OpenQuery:
                 self._close()
 
     async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
-        """The next `count` rows, or as many as fit. Without alignment, there is a page for each column."""
+        """Return the next `count` rows, or as many as fit in `max_bytes`.
+
+        An unaligned result has a page for each column.
+        """
         assert self.answer is not None, "only a planned query has pages"
         self.context.check()
         pages = self.answer.pages
@@ -76,7 +79,10 @@ class OpenQuery:
 
     @property
     def is_at_end(self) -> bool:
-        """True if all rows were read. False may also mean that rows were not read to the end yet."""
+        """Tell whether all rows have been read.
+
+        False may also mean that no read has reached the end of the rows yet.
+        """
         answer = self.answer
         return answer is not None and all(one.is_at_end for one in answer.pages)
 
@@ -96,7 +102,7 @@ class OpenQuery:
 
 
 class OpenQueries:
-    """All open queries. May be used from any thread."""
+    """The registry of all open queries on this node. Any thread may use it."""
 
     def __init__(self, clock: Clock, *, max_count: int, idle_ms: int) -> None:
         self._clock = clock
@@ -106,22 +112,23 @@ class OpenQueries:
         self._ids = itertools.count(1)
         self._queries: dict[int, OpenQuery] = {}
         self._killed: deque[int] = deque(maxlen=max_count)
-        """The last killed queries. Their clients learn the reason at their next call."""
+        """The ids of the most recently killed queries, so that their clients learn the reason at their next call."""
         self.in_standard_sql: Callable[..., list[RunningQuery]] = lambda user, listed_id, *, kill: []
-        """As `running`, for the queries of the node's PostgreSQL port."""
+        """A function that works like `running`, but for the queries of the node's PostgreSQL port."""
 
     def __len__(self) -> int:
         return len(self._queries)
 
     def new_id(self) -> int:
-        """A new query id. It is unique until the node restarts."""
+        """Return a new query id. It is unique until the node restarts."""
         with self._guard:
             return next(self._ids)
 
     def add(self, query: OpenQuery, *, is_urgent: bool = False) -> None:
-        """Add an open query. Raises `Busy` at the limit.
+        """Add an open query. Raises `Busy` if the limit of open queries is reached.
 
-        A query that `is_urgent` helps to end others. Each session may have one beyond the limit.
+        A query that `is_urgent`, such as SHOW QUERIES, helps to end other queries. Each session may have one urgent
+        query beyond the limit.
         """
         self.expire()
         query.opened_at_ms = query.last_used_ms = self._clock.now_ms()
@@ -139,7 +146,7 @@ class OpenQueries:
         raise Busy(f"{self._max_count} queries are open, which is query_open_max_count: close one, then try again")
 
     def find(self, session_id: int, query_id: int) -> OpenQuery:
-        """The open query with this id. Raises `NoSuchQuery` if it has ended or belongs to another session."""
+        """Return the open query with this id. Raises `NoSuchQuery` if it has ended or belongs to another session."""
         self.expire()
         with self._guard:
             query = self._queries.get(query_id)
@@ -170,7 +177,7 @@ class OpenQueries:
             self.end(query, why)
 
     def end_finished(self, session_id: int, query_id: int) -> bool:
-        """End a query if all its rows were read. Returns whether that was so."""
+        """End a query if all its rows have been read, and return whether it was ended."""
         query = self._queries.get(query_id)
         if query is None or query.session_id != session_id or not query.is_at_end:
             return False
@@ -178,9 +185,9 @@ class OpenQueries:
         return True
 
     def running(self, user: str = "", listed_id: str = "", *, kill: bool = False) -> list[RunningQuery]:
-        """The open queries of a user, or of all users if it is empty; only one of them if its id is given.
+        """List the open queries of `user`, or of all users if `user` is empty.
 
-        With `kill`, they end.
+        If `listed_id` is given, only the query with that id is listed. With `kill`, the listed queries are also ended.
         """
         standard = self.in_standard_sql(user, listed_id, kill=kill)
         now_ms = self._clock.now_ms()

@@ -25,7 +25,7 @@ Request = TypeVar("Request", bound=ReadRequest)
 
 @dataclass(frozen=True, slots=True)
 class NodeParts:
-    """The parts of one node. All are thread-safe."""
+    """The components of one node that queries use. All of them are thread-safe."""
 
     context: Context
     cluster: ClusterView
@@ -34,37 +34,37 @@ class NodeParts:
     readers: Readers
     """The readers that other nodes have open on this one."""
     calls: FragmentCalls
-    """Calls to other nodes for series and rows."""
+    """The client with which this node requests series and rows from other nodes."""
     agreed_time_ns: Callable[[], int]
     """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     refusals: RefusalLog
     caches: QueryCaches = field(default_factory=QueryCaches)
     remote_query_ids: Iterator[int] = field(default_factory=lambda: count(1))
-    """An id for each reader that this node opens on another one."""
+    """A source of ids for the readers that this node opens on other nodes."""
 
     @property
     def precision(self) -> Precision:
-        """The unit of the times of points."""
+        """Return the unit of the cluster's timestamps."""
         return self.cluster.state.precision
 
     @property
     def page_max_bytes(self) -> int:
-        """The most bytes of values in one response."""
+        """Return the maximum size of the values in one response."""
         return self.context.settings.frame_max_mb * MIB // 2
 
     @property
     def result_page_bytes(self) -> int:
-        """The most bytes in a page of a query."""
+        """Return the maximum size of one page of a query's result."""
         return min(self.page_max_bytes, self.context.settings.query_memory_limit_mb * MIB // BATCH_DIVISOR)
 
     def now(self) -> int:
-        """The wall time, as the time of a point."""
+        """Return the wall-clock time as a timestamp in the cluster's precision."""
         return self.precision.from_ns(self.context.clock.wall_ns())
 
     async def ask_remote_member(
         self, call: Callable[[Node, Request], Awaitable[T]], request: Request, context: QueryContext
     ) -> tuple[Node, T]:
-        """Send a request to a member of its data group on another node. Returns this member and its answer.
+        """Send a request to a member of its data group on another node. Return that member and its response.
 
         Each attempt puts its own timeout into the request. Raises `SlotMoving` if the request must be routed again.
         """
@@ -86,9 +86,10 @@ class NodeParts:
     async def _ask_until_admitted(
         self, group: GroupId, ask: Callable[[Node, int], Awaitable[T]], context: QueryContext
     ) -> T:
-        """A query that has sent or written rows cannot be repeated. So it asks overloaded members until its deadline.
+        """Send a request to any member of a group, and retry on overload if the query has already produced rows.
 
-        This needs no pause, because a member lets each request wait before it refuses.
+        A query that has sent or written rows cannot be repeated, so it keeps asking until its deadline. The loop needs
+        no pause, because a member lets each request wait before it refuses it.
         """
         while True:
             try:

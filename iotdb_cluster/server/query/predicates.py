@@ -22,19 +22,19 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 MAX_PUSHED_DEPTH = 60
-"""Deeper filters are not pushed down, because other nodes accept a depth of 64."""
+"""The maximum depth of a filter that is pushed down. Other nodes accept a depth of 64."""
 
 
 @value
 class TimeTest:
-    """`time op constant`."""
+    """A comparison of the row's timestamp with a constant: `time op constant`."""
 
     test: Compare
 
 
 @value
 class ValueTest:
-    """The column at `position` has a value, and it fulfils `test`."""
+    """A test that the column at `position` has a value, and that this value passes `test`."""
 
     position: int
     data_type: DataType
@@ -43,19 +43,19 @@ class ValueTest:
 
 @value
 class Never:
-    """Never holds: the device does not have the compared series."""
+    """A condition that is never true, because the device does not have the compared series."""
 
 
 @value
 class AllOf:
-    """All terms hold."""
+    """A conjunction (AND): true if all terms are true."""
 
     terms: tuple["Predicate", ...]
 
 
 @value
 class AnyOf:
-    """At least one term holds."""
+    """A disjunction (OR): true if at least one term is true."""
 
     terms: tuple["Predicate", ...]
 
@@ -64,12 +64,12 @@ Predicate = TimeTest | ValueTest | Never | AllOf | AnyOf
 
 
 def time_test(op: CompareOp, time: int) -> TimeTest:
-    """The test of a comparison with `time`."""
+    """Build the test that compares a row's timestamp with `time`."""
     return TimeTest(Compare(op, FilterKind.TIME, Scalar(ValueClass.LONG, time)))
 
 
 def value_test(position: int, data_type: DataType, op: CompareOp, constant: Value) -> ValueTest:
-    """The test of a comparison with the series at a position."""
+    """Build the test that compares the column at `position` with a constant."""
     return ValueTest(position, data_type, Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], constant)))
 
 
@@ -80,7 +80,7 @@ def all_of(*terms: Predicate | None) -> Predicate | None:
 
 
 def holds(condition: Predicate, rows: Rows) -> Mask:
-    """True at the rows at which the condition holds."""
+    """Return a mask of the rows for which the condition is true."""
     match condition:
         case TimeTest(test):
             # `fulfilled` needs a value type, but a test of the time ignores it.
@@ -96,7 +96,7 @@ def holds(condition: Predicate, rows: Rows) -> Mask:
 
 
 def tested_positions(condition: Predicate | None) -> set[int]:
-    """The columns whose values are tested."""
+    """Return the positions of the columns whose values the condition tests."""
     match condition:
         case ValueTest(position):
             return {position}
@@ -106,10 +106,10 @@ def tested_positions(condition: Predicate | None) -> set[int]:
 
 
 class PointFilters:
-    """Derives from a condition a filter for the points of each column.
+    """The filters for the points of each column, derived from a condition on whole rows.
 
-    If the condition is true at a row, each of its points passes the filter of its column. So points that fail can be
-    skipped while a series is read. No other row becomes true by that.
+    If the condition is true for a row, each point of that row passes the filter of its column. So points that fail can
+    be skipped while a series is read. Skipping them never makes the condition true for another row.
     """
 
     def __init__(self, condition: Predicate | None) -> None:
@@ -117,19 +117,22 @@ class PointFilters:
         self._filters = {} if condition is None else _filters(condition)
 
     def of(self, position: int) -> Filter | None:
-        """The filter of the column at `position`. None if every point may be needed."""
+        """Return the filter of the column at `position`. None if every point may be needed."""
         found = self._filters.get(position) or self._filters.get(None)
         return found if found is None or _depth(found) <= MAX_PUSHED_DEPTH else _within(*time_bounds(found))
 
     def are_enough(self, columns: int) -> bool:
-        """True if the filters of so many columns test the whole condition, so that no row needs another test."""
+        """Tell whether the filters of `columns` columns test the whole condition, so that rows need no other test."""
         if columns > 1 and tested_positions(self._condition):
             return False
         return all(_depth(each) <= MAX_PUSHED_DEPTH for each in self._filters.values())
 
 
 def with_positions(condition: Predicate | None, positions: Sequence[int]) -> Predicate | None:
-    """The part of a condition that needs only the columns at `positions`, for rows that have them in this order."""
+    """Return the part of a condition that needs only the columns at `positions`.
+
+    The result is renumbered for rows that have just these columns, in this order.
+    """
     return condition and _renumbered(condition, {position: place for place, position in enumerate(positions)})
 
 
@@ -145,7 +148,7 @@ def _renumbered(condition: Predicate, places: Mapping[int, int]) -> Predicate | 
 
 
 def time_range(first: int, last: int, condition: Predicate | None = None) -> Predicate:
-    """The condition of the times from `first` to `last` at which `condition` holds, too."""
+    """Build a condition that is true from `first` to `last` inclusive, wherever `condition` is also true."""
     bounds = (time_test(CompareOp.GTEQ, first), time_test(CompareOp.LTEQ, last))
     return AllOf(bounds if condition is None else (*bounds, condition))
 
@@ -155,7 +158,7 @@ def _within(first: int, last: int) -> Filter:
 
 
 def _filters(condition: Predicate) -> dict[int | None, Filter]:
-    """The filters of the tested columns by position. The key None stands for all other columns."""
+    """Return the filters of the tested columns by position. The key None stands for all other columns."""
     match condition:
         case TimeTest(test):
             return {None: test}

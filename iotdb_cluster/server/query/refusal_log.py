@@ -1,4 +1,4 @@
-"""The recent refused writes of one node, in bounded memory."""
+"""A log of the writes that one node has recently refused, kept in a bounded amount of memory."""
 
 import re
 import threading
@@ -8,26 +8,29 @@ from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, Refu
 
 ENTRIES_MAX_COUNT = 500
 ENTRIES_OF_CLIENT_MAX_COUNT = 20
-"""So one broken collector cannot push out the entries of all others."""
+"""The limit of entries per client, so that one broken collector cannot push out the entries of all others."""
 FAILED_LOGINS_MAX_COUNT = 100
-"""Anybody can cause these entries. So they have a share, and cannot push out all those of real users."""
+"""The limit of entries for failed logins.
+
+Anybody can cause such entries, so they must not be able to push out all entries of real users.
+"""
 
 _UNPROVEN = b"?"
-"""No user has this identity."""
+"""The identity that marks a failed login. No real user has it."""
 
 _NUMBER = re.compile(r"(?<![\w.`-])-?[0-9][0-9.:TZ+-]*")
-"""A value, a time or a line number, but no part of a path."""
+"""Matches a value, a timestamp or a line number in a message, but no part of a path."""
 
 
 class Writer(NamedTuple):
-    """A user. `identity` differs for a later user of the same name."""
+    """The user who sent a write. `identity` distinguishes the user from a later one with the same name."""
 
     user: str
     identity: bytes
 
     @classmethod
     def unproven(cls, user: str) -> "Writer":
-        """Somebody whose login has failed. Only those who see all entries see these."""
+        """Return the writer for a failed login. Its entries are visible only to users who may see all entries."""
         return cls(user, _UNPROVEN)
 
 
@@ -38,15 +41,19 @@ class _Key(NamedTuple):
 
 
 class RefusalLog:
-    """Thread-safe. Causes that differ only in their numbers share an entry. The entry that is unused longest goes."""
+    """The recently refused writes, counted by user, address and cause.
+
+    Any thread may use the log. Causes that differ only in their numbers share an entry. The least recently used entry
+    is evicted first.
+    """
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
         self._entries: dict[_Key, RefusedWrite] = {}
-        """In the order of their latest requests."""
+        """The entries, in the order of their latest requests."""
 
     def add(self, writer: Writer, address: str, causes: list[str], now_ms: int) -> None:
-        """Count one request. It counts once for each entry, however many of its rows had that cause."""
+        """Record one refused request. It counts once for each entry, however many of its rows had that cause."""
         shown = [cause[:CAUSE_MAX_CHARACTERS] for cause in causes]
         by_key = {_Key(writer, address, _NUMBER.sub("0", cause)): cause for cause in shown}
         with self._guard:
@@ -59,12 +66,12 @@ class RefusalLog:
                 self._entries[key] = RefusedWrite(writer.user, address, cause, count, known.first_at_ms, now_ms)
 
     def entries(self, writer: Writer | None) -> list[RefusedWrite]:
-        """Those of one user, or all."""
+        """Return the entries of one user, or all entries if `writer` is None."""
         with self._guard:
             return [entry for key, entry in self._entries.items() if writer in (None, key.writer)]
 
     def latest_age_s(self, now_ms: int) -> int | None:
-        """The time since the latest request of any user. None if there was none."""
+        """Return the seconds since the latest refused request of any user, or None if there was none."""
         with self._guard:
             latest = next(reversed(self._entries.values()), None)
         # After the clock has gone back, a request must not count as new until the clock has caught up.

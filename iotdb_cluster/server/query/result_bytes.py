@@ -50,7 +50,10 @@ def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
 
 
 def _is_matrix(rows: Rows, data_types: DataTypes) -> bool:
-    """True for many short columns of numbers that have one type and no gaps. One conversion is enough for all."""
+    """Tell whether the rows are many short numeric columns of one type without nulls.
+
+    Such columns can all be packed in a single conversion.
+    """
     return (
         len(rows.columns) == len(data_types) >= _MANY_COLUMNS
         and 0 < len(rows) <= _SHORT_ROWS
@@ -89,7 +92,7 @@ def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:
 
 
 def rows_that_fit(rows: Rows, max_bytes: int) -> tuple[int, int]:
-    """The number of rows that fit into `max_bytes` when packed, and their approximate size."""
+    """Return how many of the first rows fit into `max_bytes` when packed, and their approximate size."""
     arrays = [column.values for column in rows.columns]
     texts = [values for values in arrays if values.dtype.hasobject]
     width = (

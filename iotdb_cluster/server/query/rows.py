@@ -1,4 +1,4 @@
-"""Batches of rows: times, and a column for each series."""
+"""Batches of rows, stored as an array of timestamps and a column for each series."""
 
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
@@ -14,18 +14,18 @@ from iotdb_cluster.types.schema import DataType
 DataTypes = tuple[DataType, ...]
 
 TEXT_BYTES = 50
-"""Memory of a TEXT value beyond its bytes: the Python object and the reference to it."""
+"""The memory overhead of a TEXT value beyond its bytes: the Python object and the reference to it."""
 CELL_BYTES = 9
-"""The most memory of a number in a column, with its mark that it is not null."""
+"""The maximum memory that a number takes in a column, including its validity flag."""
 
 _SHORT_BATCH_ROWS = 64
 
 
 @value
 class Rows:
-    """Times, and columns of the same length. A row may have no value in any column.
+    """A batch of rows: timestamps, and columns of the same length. A row may be null in every column.
 
-    Times ascend and are unique, except in the answers of GROUP BY DEVICE and SHOW.
+    Timestamps ascend and are unique, except in the results of GROUP BY DEVICE and SHOW.
     """
 
     times: Times
@@ -36,31 +36,31 @@ class Rows:
 
     @property
     def size_bytes(self) -> int:
-        """The approximate size in memory."""
+        """Return the approximate size in memory."""
         return self.times.nbytes + sum(map(_size_of, self.columns))
 
     def slice(self, low: int, high: int) -> "Rows":
-        """Rows `low` to `high`, without copying."""
+        """Return the rows from `low` up to but not including `high`, without copying."""
         if low == 0 and high >= len(self.times):
             return self
         return Rows(self.times[low:high], tuple([column.slice(low, high) for column in self.columns]))
 
     def where(self, keep: Mask) -> "Rows":
-        """The rows at which `keep` is true."""
+        """Return the rows at which `keep` is true."""
         if keep.all():
             return self
         return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]))
 
     def take(self, places: NDArray[np.intp]) -> "Rows":
-        """The rows at these positions, in this order."""
+        """Return the rows at these positions, in this order."""
         return Rows(self.times[places], tuple([column.where(places) for column in self.columns]))
 
     def select(self, positions: Sequence[int]) -> "Rows":
-        """Some of the columns, in this order."""
+        """Return the same rows with only the columns at `positions`, in this order."""
         return Rows(self.times, tuple([self.columns[position] for position in positions]))
 
     def has_value(self) -> Mask:
-        """True at the rows that have a value in at least one column."""
+        """Return a mask of the rows that have a value in at least one column."""
         if any(column.valid is None for column in self.columns):
             return np.ones(len(self.times), np.bool_)
         masks = [column.valid for column in self.columns if column.valid is not None]
@@ -83,7 +83,7 @@ class RowsByDevice:
         return np.diff(self.ends, prepend=0)
 
     def where(self, keep: Mask) -> "RowsByDevice":
-        """The rows at which `keep` is true."""
+        """Return the rows at which `keep` is true."""
         if keep.all():
             return self
         (kept,) = keep.nonzero()
@@ -91,22 +91,22 @@ class RowsByDevice:
 
 
 def empty_rows(data_types: Sequence[DataType]) -> Rows:
-    """A batch without rows, with columns of these types."""
+    """Return a batch without rows, with columns of these types."""
     return Rows(_NO_TIMES, tuple(map(_EMPTY.__getitem__, data_types)))
 
 
 _NO_TIMES = np.empty(0, TIME)
 _EMPTY = {data_type: Column(np.empty(0, NATIVE[data_type])) for data_type in DataType}
-"""Callers may share them, because an empty array cannot be changed."""
+"""An empty column of each type. Callers may share these columns, because an empty array cannot be changed."""
 
 
 def empty_column(count: int, data_type: DataType) -> Column:
-    """A column of `count` rows without a value."""
+    """Return a column of `count` nulls."""
     return Column(blank(count, data_type), np.zeros(count, np.bool_))
 
 
 def scattered(column: Column, places: NDArray[np.intp] | Mask, count: int, data_type: DataType) -> Column:
-    """A column of `count` rows that has the cells of another one at some places, and no value elsewhere."""
+    """Return a column of `count` rows that has the cells of `column` at `places`, and nulls elsewhere."""
     values, valid = blank(count, data_type), np.zeros(count, np.bool_)
     values[places], valid[places] = column.values, True if column.valid is None else column.valid
     return Column(values, valid)
@@ -135,9 +135,10 @@ def concat_columns(pieces: Sequence[Column]) -> Column:
 
 
 def append_batch(parts: list[Rows], rows: Rows) -> None:
-    """Add a batch to those that wait to be concatenated. Short ones are joined at once.
+    """Append a batch to a list of batches that will be concatenated, and join short batches at once.
 
-    Each column of a batch has objects of its own. With thousands of columns, these would outweigh a few rows.
+    Each column of a batch has Python objects of its own. With thousands of columns, these objects would take more
+    memory than a few rows.
     """
     if parts and 0 < len(parts[-1]) < _SHORT_BATCH_ROWS and len(rows) < _SHORT_BATCH_ROWS:
         rows = concat_rows([parts.pop(), rows], ())
@@ -145,7 +146,10 @@ def append_batch(parts: list[Rows], rows: Rows) -> None:
 
 
 def join_by_time(parts: Iterable[Rows], data_types: Sequence[DataTypes], times: Times) -> Rows:
-    """Full outer join: one row for each of the `times` of all parts. Columns of parts without a time have no value."""
+    """Join batches on their timestamps (a full outer join).
+
+    `times` must be the union of the timestamps of all parts. Where a part lacks a timestamp, its columns are null.
+    """
     columns: list[Column] = []
     empty = cache(partial(empty_column, len(times)))
     for part, types in zip(parts, data_types, strict=True):

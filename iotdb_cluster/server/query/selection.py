@@ -24,7 +24,7 @@ class KnownSeries:
         return self.schema.data_type
 
     def named_as(self, pattern: str) -> str:
-        """The path of the series, with its alias if that is the last node of a pattern."""
+        """Return the path of the series, with the alias as its last node if `pattern` ends in that alias."""
         device, name = split_series(self.path)
         last = nodes_of(pattern)[-1]
         is_alias = last != name and (ALIAS, last) in self.schema.props
@@ -36,12 +36,12 @@ Catalog = Mapping[str, Sequence[KnownSeries]]
 
 
 BOUND_MATCHES = 4_000
-"""A statement that matches more series than this is not cached."""
+"""The maximum number of series that a statement may match and still be cached."""
 
 
 @value
 class OutputColumn:
-    """A column of the answer."""
+    """A column of a query's result: its label and its type."""
 
     label: str
     data_type: DataType
@@ -49,5 +49,5 @@ class OutputColumn:
 
     @property
     def type_name(self) -> str:
-        """The type as current clients know it."""
+        """Return the name of the type as current clients know it."""
         return (self.logical_type or self.data_type).name

@@ -1,4 +1,4 @@
-"""What an aggregation needs to know of its series and functions. It is cached with the bound statement."""
+"""The plan of an aggregation: which functions to compute for which series. It is cached with the bound statement."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -13,16 +13,19 @@ from iotdb_cluster.types.paths import split_series
 
 
 class StoredCall(NamedTuple):
-    """A function, and the positions of the series whose points it takes together."""
+    """An aggregate call on stored series: the function, and the positions of the series whose points it combines."""
 
     function: Function
     positions: tuple[int, ...]
     is_exact: bool = False
-    """The result is refused if it may have rounded an integer."""
+    """Whether to refuse the result if it may have rounded an integer."""
 
 
 class AggregatePlan:
-    """Functions of series, whatever the windows and the condition are. Queries in several threads may share it."""
+    """The aggregate functions to compute for a list of series, independent of windows and condition.
+
+    Queries in several threads may share a plan.
+    """
 
     def __init__(self, series: Sequence[KnownSeries], calls: Sequence[StoredCall]) -> None:
         self.series = series
@@ -30,11 +33,11 @@ class AggregatePlan:
         self.data_types: DataTypes = tuple(
             [result_type(function, series[at[0]].data_type) for function, at, _ in calls]
         )
-        """The type of each call."""
+        """The result type of each call."""
         self.greatest_decimals = [
             number for number, (function, at, _) in enumerate(calls) if prefers_nan(function, series[at[0]].data_type)
         ]
-        """The numbers of the calls whose result is NaN if one value is."""
+        """The indexes of the calls whose result is NaN if any of their values is NaN."""
         self.wanted: dict[int, frozenset[Function]] = {}
         """The functions to compute for each series, by its position."""
         for function, positions, is_exact in calls:
@@ -49,11 +52,11 @@ class AggregatePlan:
 
     @classmethod
     def of_each(cls, series: Sequence[KnownSeries], function: Function) -> "AggregatePlan":
-        """One function of each series."""
+        """Build a plan that applies one function to each series separately."""
         return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
 
     def scans_of(self, group: GroupId) -> Sequence[PlannedScan]:
-        """The scans for the wanted series of a data group."""
+        """Return the scans for the wanted series of a data group."""
         if group not in self._scans:
             self._scans[group] = planned_scans(self.wanted_at(self.groups[group]))
         return self._scans[group]

@@ -33,19 +33,19 @@ from iotdb_cluster.types.schema import DataType
 log = structlog.get_logger()
 
 Point = tuple[int, Any]
-"""A time and a value."""
+"""A timestamp and a value."""
 
 
 async def aggregate_once(
     sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid
 ) -> Mapping[int, SeriesAggregates]:
-    """The partial aggregates of a plan, for windows that fit in memory."""
+    """Compute the partial aggregates of a plan in a single step. The windows must fit in memory."""
     with closing(aggregator_of(sources, plan, condition, grid.windows)) as aggregator:
         return await aggregator.aggregate(grid)
 
 
 async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicate | None) -> list[Point | None]:
-    """The last point of each series, for a plan that has `last_value` of each."""
+    """Return the last point of each series, or None if it has none. The plan must have `last_value` of each series."""
     found = await aggregate_once(sources, plan, condition, Grid(1))
     cells = [(found[at].together, found[at].number) for at in range(len(plan.series))]
     return [(int(each.max_time[at]), each.partials["last"][at]) if each.count[at] else None for each, at in cells]
@@ -54,7 +54,10 @@ async def last_points(sources: Sources, plan: AggregatePlan, condition: Predicat
 def class_aggregator(
     finder: RouteFinder, members: Members, plan: AggregatePlan, condition: Predicate | None
 ) -> Aggregator:
-    """An aggregator for a plan of samples. `can_scan_aggregates` must be true."""
+    """Build an aggregator for classes of similar devices, from a plan that names one sample device per class.
+
+    `can_scan_aggregates` must be true for the plan.
+    """
     scans = planned_scans(plan.wanted_at(plan.wanted), members)
     return _by_scans(finder, scans, scan_condition(condition, plan.series))
 
@@ -67,9 +70,10 @@ def _by_scans(finder: RouteFinder, scans: Sequence[PlannedScan], condition: Scan
 def aggregator_of(
     sources: Sources, plan: AggregatePlan, condition: Predicate | None, windows: Windows | None
 ) -> Aggregator:
-    """An aggregator for the points at which a condition is true. Only scans can compute windows that overlap.
+    """Build an aggregator for the points at which a condition is true.
 
-    It has a part for each data group, and these run together.
+    The aggregator has a part for each data group, and these parts run concurrently. Only scans can compute windows that
+    overlap.
     """
     context = sources.context
     grid = Grid.of(windows)

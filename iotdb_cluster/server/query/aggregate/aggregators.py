@@ -1,4 +1,4 @@
-"""Aggregators compute partial aggregates of series, block by block."""
+"""The aggregators, which compute partial aggregates of series, one block of windows at a time."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -31,7 +31,10 @@ class Aggregator(Protocol):
     """Computes partial aggregates of some series of a selection."""
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """The partial aggregates by position of the series. Each call is for later windows than the previous one."""
+        """Return the partial aggregates by series position.
+
+        Each call must be for later windows than the previous one.
+        """
 
     def close(self) -> None:
         """Free everything. A second call does nothing."""
@@ -39,9 +42,11 @@ class Aggregator(Protocol):
 
 @dataclass(eq=False)
 class SeriesAggregator:
-    """Aggregates one series. `begin` opens it when it is first needed: in a store of this node, or as rows.
+    """Aggregates a single series.
 
-    If a whole part of a file lies in one window, its statistics usually answer. Otherwise its hours may.
+    `begin` opens the series when it is first needed, either as a reader in a store of this node or as a stream of rows.
+    If a whole part of a file lies in one window, the statistics of that part usually give the result. Otherwise its
+    hourly statistics may do so.
     """
 
     _begin: Callable[[], SeriesReader | RowStream]
@@ -86,14 +91,17 @@ class SeriesAggregator:
             self._reader.close()
 
     def _give_back(self, points: Points) -> None:
-        """Keep points for the next windows. A reader decodes them again, because all other series come first."""
+        """Keep points for the next block of windows.
+
+        A `SeriesReader` drops the points and decodes them again later, because all other series are processed first.
+        """
         if isinstance(self._reader, SeriesReader):
             self._reader.release(resume=int(points.times[0]))
         else:
             self._ready = points
 
     def _add_hours(self, piece: WholePart, grid: Grid, aggregates: PartialAggregates) -> bool:
-        """Add the hourly statistics of a part. False if they cannot answer for its points in the windows."""
+        """Add the hourly statistics of a part. Return False if they cannot stand in for its points in the windows."""
         names = list(aggregates.partials)
         if not (hours_fit(piece.reader, grid) and hours_have(self._data_type, names)):
             return False
@@ -127,7 +135,10 @@ def stored_aggregator(
     last_point: Callable[[int, int], tuple[int, Value] | None],
     guard: Guard,
 ) -> Aggregator:
-    """An aggregator for a series of this node. If its last point between two times is enough, only that is read."""
+    """Build an aggregator for a series that is stored on this node.
+
+    If the last point in a time range is enough for all functions, only that point is read.
+    """
     data_type, condition = series.data_type, series.condition
 
     def begin() -> SeriesReader | RowStream:
@@ -147,7 +158,7 @@ class SequentialAggregator:
         self._aggregators = aggregators
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """The partial aggregates of all series."""
+        """Run each aggregator in turn, and return the partial aggregates of all series."""
         found: dict[int, SeriesAggregates] = {}
         for aggregator in self._aggregators:
             found |= await aggregator.aggregate(grid)

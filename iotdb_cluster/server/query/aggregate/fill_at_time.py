@@ -1,4 +1,4 @@
-"""FILL with types: one row at a given time (docs/internals/wire/client-2020.md, "SELECT").
+"""Computes FILL with types: one row at a given time (docs/internals/wire/client-2020.md, "SELECT").
 
 A missing value is computed from the points around that time.
 """
@@ -25,7 +25,7 @@ from iotdb_cluster.types.schema import DataType
 
 
 async def filled_row(series: Sequence[KnownSeries], fill: Fill, sources: Sources) -> Rows:
-    """The row of some series at the time that FILL names."""
+    """Return the row of the given series at the time that FILL names, with missing values filled in."""
     at, rules = fill.at, {rule.data_type: rule for rule in fill.rules}
     columns: dict[str, Column] = {}
     for data_type in dict.fromkeys(each.data_type for each in series):

@@ -31,11 +31,11 @@ from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
 
 AggregatorFor = Callable[[AggregatePlan, Predicate | None], Aggregator]
-"""Creates an aggregator for the points at which a condition is true."""
+"""A function that creates an aggregator for the points at which a condition is true."""
 
 
 def window_steps(guard: Guard, grid: Grid, columns: int, rows_of: Callable[[Grid], Awaitable[Rows]]) -> Iterator[Step]:
-    """Yield steps that compute so many columns for all windows, a batch of windows at a time."""
+    """Yield steps that compute all windows, a batch at a time. The batch size depends on the number of `columns`."""
 
     async def of_part(block: Grid, numbers: range) -> Rows:
         return await rows_of(block.part(numbers))
@@ -88,10 +88,13 @@ async def results_of(
     rules: Rules,
     found: Mapping[int, SeriesAggregates],
 ) -> list[Column]:
-    """A column for each call, from the partial aggregates that were `found`."""
+    """Return a result column for each call, computed from the partial aggregates in `found`."""
 
     async def of_numbers(call: StoredCall) -> Column:
-        """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
+        """Compute a call again, leaving out NaN values.
+
+        The partial results are not enough for this, because all nodes treat NaN as the greatest value.
+        """
         parts = []
         for at in call.positions:
             is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
@@ -115,10 +118,10 @@ async def results_of(
 
 
 class Input(NamedTuple):
-    """Rows to aggregate. `open` returns those between two times, and maybe more.
+    """A source of rows to aggregate. `open` returns the rows between two timestamps, and possibly more.
 
-    `feeds` are the numbers of the calls that take them, each with its arguments. With GROUP BY LEVEL or TAGS, a call
-    has a feed for each of its series.
+    `feeds` lists the calls that consume the rows, each as its index and its arguments. With GROUP BY LEVEL or TAGS, a
+    call has a feed for each of its series.
     """
 
     open: Callable[[int, int], RowStream]
@@ -129,7 +132,7 @@ class Input(NamedTuple):
 async def aggregate_rows(
     inputs: Sequence[Input], calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups, times: Times
 ) -> Rows:
-    """Aggregate rows batch by batch. `times` are those that the answer shows for the groups."""
+    """Aggregate rows batch by batch. `times` has the timestamp that the result shows for each group."""
     guard.check()
     types = [[stored_type(each, inputs[0].layout.kinds) for each in arguments_of(call)] for call in calls]
     found = [accumulator(*each, groups, rules, None, guard.count_strings) for each in zip(calls, types, strict=True)]
@@ -152,7 +155,10 @@ async def aggregate_rows(
 def aggregate_batch(
     rows: RowsByDevice, layout: Layout, calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups
 ) -> list[Column]:
-    """As `aggregate_rows`, for all rows of several devices at once. The `groups` are given by the positions of rows."""
+    """Aggregate all rows of several devices at once, like `aggregate_rows`.
+
+    The `groups` are defined by row positions instead of timestamps.
+    """
     if not groups.count:
         return [empty_column(0, stored_as(layout.kinds[call])) for call in calls]
     batch = Batch(rows.rows, layout, rows.ends)

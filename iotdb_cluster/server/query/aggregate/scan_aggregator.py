@@ -23,18 +23,22 @@ from iotdb_cluster.types.formats import Feature, supports
 
 @dataclass(frozen=True, slots=True)
 class ScanAggregator:
-    """An `Aggregator` that keeps nothing open. Its windows may also overlap."""
+    """An `Aggregator` that runs device scans and keeps nothing open between calls. Its windows may overlap."""
 
     _open_cursor: Callable[[DeviceScan], DeviceCursor]
     _planned: Sequence[PlannedScan]
     _condition: ScanCondition
     _format: int
-    """That of the cluster."""
+    """The format version of the cluster."""
     _count_strings: Callable[[int], None] | None = None
-    """Learns by how many bytes the strings of the results grow."""
+    """A callback that is told by how many bytes the strings of the results grow."""
 
     async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
-        """If the members of a class are kept apart, the result of a series has the windows of one after the other."""
+        """Run the scans, and return the partial aggregates by series position.
+
+        If the members of a device class are kept apart, the result of a series has all windows of the first member,
+        then those of the second one, and so on.
+        """
         aggregates: dict[int, SeriesAggregates] = {}
         for planned in self._planned:
             tables = [_table_of(column, grid, self._count_strings) for column in planned.columns]
@@ -50,10 +54,10 @@ class ScanAggregator:
         return aggregates
 
     def close(self) -> None:
-        """There is nothing to free."""
+        """Do nothing, because there is nothing to free."""
 
     def _scans(self, planned: PlannedScan, grid: Grid) -> Iterator[DeviceScan]:
-        """One for each time range of the condition."""
+        """Yield one scan for each time range of the condition."""
         aggregation = Aggregation(planned.group_of.tolist(), planned.partials, pane_width(grid), origin=grid.first)
         end = int(grid.lasts()[-1])
         # The rows of other measurements change no result, and may lie in other files. A condition skips them anyway.
@@ -71,7 +75,7 @@ class ScanAggregator:
 
 
 def pane_width(grid: Grid) -> int:
-    """The length of the windows that a scan computes for a grid. With 0, one window has all times."""
+    """Return the length of the windows (panes) that a scan computes for a grid. 0 means a single window."""
     windows = grid.windows
     return 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
 
@@ -83,14 +87,15 @@ def _table_of(column: ScanColumn, grid: Grid, count_strings: Callable[[int], Non
 
 
 class _Panes:
-    """The rows of a page. Each has the partial aggregates of one group in one *pane*.
+    """The rows of a scan's page, mapped to the windows of the query.
 
-    The windows of a scan follow each other without gaps. If those of the query overlap or leave gaps, each of them
-    consists of several shorter ones, its panes. Otherwise a pane is a whole window.
+    Each row has the partial aggregates of one group in one *pane*, which is a window of the scan. Panes follow each
+    other without gaps. If the windows of the query overlap or leave gaps, each of them consists of several panes.
+    Otherwise a pane is a whole window.
     """
 
     def __init__(self, page: DevicePage, groups: Positions, grid: Grid) -> None:
-        """`groups` has the group of each device of the page."""
+        """Map the rows of a page to windows. `groups` has the group of each device of the page."""
         self._page = page
         self._window_count = grid.count
         self._group_of_row = groups.repeat(page.counts)
@@ -129,7 +134,7 @@ class _Panes:
 
 
 def _combined(function: PartialFunction, values: Values, begins: Positions, ends: Positions) -> Values:
-    """One partial aggregate for each run of panes."""
+    """Combine the values of each run of panes into one partial aggregate."""
     if not len(begins) or function is PartialFunction.MIN_TIME:
         return values[begins]
     if function is PartialFunction.MAX_TIME:

@@ -1,4 +1,7 @@
-"""Arranges the series of an aggregation as scans of devices: by device to ask for them, and by column to collect."""
+"""Plans the device scans for an aggregation.
+
+Series are arranged by device for the request, and by column for collecting the results.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain, repeat
@@ -27,11 +30,14 @@ _NEEDED = {
 }
 
 _MOST_COLUMNS = SCAN_MAX_PARTIALS // 16
-"""No column needs 16 partial aggregates, even with its probes."""
+"""The maximum number of columns in one scan. No column needs 16 partial aggregates, even with its probes."""
 
 _CELLS_PER_SERIES = 4
 _SPARE_CELLS = 1_024
-"""A page has each column for each device. So devices share a scan only while few of these cells are unwanted."""
+"""The cells that a scan may have beyond `_CELLS_PER_SERIES` for each wanted series.
+
+A page has every column for every device, so devices share a scan only while few of these cells are unwanted.
+"""
 
 
 class WantedSeries(NamedTuple):
@@ -44,17 +50,17 @@ class WantedSeries(NamedTuple):
 
 
 class Members(NamedTuple):
-    """The devices for which each sample stands. They are merged, unless it `keeps_apart` their results."""
+    """The devices that each sample device stands for. Their results are merged, unless `keeps_apart` is set."""
 
     of_sample: Mapping[str, Sequence[str]]
     keeps_apart: bool = False
 
 
 class ScanColumn:
-    """One measurement in some groups of a scan. Its table has a place for each of these groups."""
+    """One measurement in some groups of a scan. Its table of results has a place for each of these groups."""
 
     def __init__(self, series: Sequence[WantedSeries], first_groups: Sequence[int], size: int, count: int) -> None:
-        """Each series has `size` groups from its first one on. The scan has `count` groups."""
+        """Create the column. Each series has `size` groups from its first group on, and the scan has `count` groups."""
         self.key = key = series[0].key
         self.positions = [one.position for one in series]
         self.groups_per_series = size
@@ -65,21 +71,24 @@ class ScanColumn:
         needed = sorted(partial_functions(self.functions))
         self.partials = [Partial(function, key) for function in needed]
         self.probes = [Partial(needed[0], (key[0], wider)) for wider in wider_types(key[1])]
-        """A group has a result for one of them only if its series was widened after the query had found it."""
+        """Extra partial aggregates that detect a change of the series to a wider type.
+
+        A group has a result for a probe only if its series was widened after the query had looked it up.
+        """
 
 
 class PlannedScan:
-    """One scan, whatever its times and its condition are. Queries in several threads may share it."""
+    """The devices and columns of one scan, without time range or condition. Queries in several threads may share it."""
 
     def __init__(self, of_devices: Sequence[Sequence[WantedSeries]], members: Members | None) -> None:
-        """Each item has the series of another device, or of another sample."""
+        """Plan the scan. Each item of `of_devices` has the series of one device, or of one sample device."""
         names = [series[0].device for series in of_devices]
         read: Sequence[Sequence[str]] = [(name,) if members is None else members.of_sample[name] for name in names]
         self.devices = tuple(chain.from_iterable(read))
         is_merged = members is not None and not members.keeps_apart
         sizes = [1] * len(read) if is_merged else list(map(len, read))
         self.group_of: Positions = np.arange(sum(sizes))
-        """For each device."""
+        """The result group of each device."""
         if is_merged:
             self.group_of = self.group_of.repeat(list(map(len, read)))
         alike: dict[tuple[ColumnKey, int], list[tuple[WantedSeries, int]]] = {}
@@ -94,12 +103,15 @@ class PlannedScan:
 
 
 def partial_functions(functions: Iterable[Function]) -> set[PartialFunction]:
-    """What a scan must compute for some functions."""
+    """Return the partial aggregates that a scan must compute for the given functions."""
     return {partial for function in functions for partial in _NEEDED[function]}
 
 
 def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None) -> list[PlannedScan]:
-    """Usually one scan serves all series. Very many measurements, or very different devices, need several."""
+    """Divide the wanted series among scans.
+
+    Usually one scan serves all series, but very many measurements or very different devices need several.
+    """
     of_device: dict[str, list[WantedSeries]] = {}
     for series in wanted:
         of_device.setdefault(series.device, []).append(series)
@@ -114,7 +126,10 @@ def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None
 def _packed(
     alike: Mapping[frozenset[ColumnKey], Sequence[Sequence[WantedSeries]]],
 ) -> Iterator[list[Sequence[WantedSeries]]]:
-    """No scan gets a device twice: of two parts of a device, at least one fills `_MOST_COLUMNS` by itself."""
+    """Pack devices into scans with limited numbers of columns and unwanted cells, and yield the devices of each scan.
+
+    No scan gets a device twice: of two parts of a device, at least one fills `_MOST_COLUMNS` by itself.
+    """
     devices: list[Sequence[WantedSeries]] = []
     keys: frozenset[ColumnKey] = frozenset()
     series_count = 0

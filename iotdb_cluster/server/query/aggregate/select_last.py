@@ -1,4 +1,7 @@
-"""SELECT LAST: a row for each series with its last point. Many series are read and formatted a column at a time."""
+"""Computes SELECT LAST, which returns a row for each series with its last point.
+
+If there are many series, they are read and formatted a column at a time.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -38,23 +41,26 @@ COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), Output
 """The column names of Apache IoTDB. The time of a row is the time of the point."""
 
 MANY_SERIES = 64
-"""Fewer series are faster one by one, because each step on a column has a fixed cost."""
+"""The number of series from which whole columns are processed.
+
+Fewer series are faster one by one, because each step on a column has a fixed cost.
+"""
 
 _BLOB = LogicalType.BLOB.name.encode()
 
 
 class _Cells(NamedTuple):
-    """What the rows of some measurements have in all devices."""
+    """The cells of the result that depend only on the measurement, and are therefore the same for all devices."""
 
     key_numbers: list[int]
     names: list[bytes]
-    """As they follow the device in the column `Timeseries`."""
+    """The measurement names, written as they follow the device in the column `Timeseries`."""
     type_names: list[bytes]
 
 
 @dataclass(frozen=True, eq=False)
 class LastSeries:
-    """Series of SELECT LAST, in the order of their rows. Queries in several threads may share it."""
+    """The series of a SELECT LAST, in the order of their rows. Queries in several threads may share this object."""
 
     table: SeriesTable
     group_of: Positions
@@ -65,11 +71,11 @@ class LastSeries:
 
     @classmethod
     def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> "LastSeries":
-        """Arrange distinct series. The work for their measurements is done once for all similar devices."""
+        """Build the table from runs of distinct series. Measurements are processed once for all similar devices."""
         keys: dict[ColumnKey, int] = {}
         cells = _Cells([], [], [])
         starts: dict[int, int] = {}
-        """For the id of the measurements of a run, where their cells begin."""
+        """The index of the first cell of each list of measurements, by the `id` of that list."""
 
         @cache
         def name_of(measurement: str) -> bytes:
@@ -97,14 +103,14 @@ class LastSeries:
         )
 
     def part(self, numbers: range) -> "LastSeries":
-        """The series at some consecutive positions."""
+        """Return the series in a range of positions."""
         if len(numbers) == len(self.table):
             return self
         own = np.arange(numbers.start, numbers.stop)
         return LastSeries(self.table.take(own), self.group_of[own], self.names[own], self.type_names[own])
 
     def plan_of(self, group: GroupId) -> AggregatePlan:
-        """`last_value` of each series of a data group."""
+        """Return the plan that computes `last_value` of each series in a data group."""
         if group not in self._plans:
             table, own = self.table, self.group_of == group
             series = []
@@ -116,13 +122,13 @@ class LastSeries:
 
 
 def _shown_name(name: str, props: Properties, aliases: frozenset[str]) -> str:
-    """The alias of a series if the query has written that, and not its name."""
+    """Return the alias of a series if the query used the alias and not the name. Otherwise return the name."""
     alias = dict(props).get(ALIAS)
     return alias if alias is not None and alias in aliases and name not in aliases else name
 
 
 def _numbered(devices: Sequence[str]) -> tuple[list[str], Positions]:
-    """The distinct devices, and the position of each given one among them."""
+    """Return the distinct devices, and the position of each given device among them."""
     distinct = list(dict.fromkeys(devices))
     if len(distinct) == len(devices):
         return distinct, np.arange(len(devices))
@@ -203,7 +209,7 @@ async def _find_in_group(
 
 
 def _texts_of(points: LastPoints) -> Values:
-    """As `_text_of`, for all found points."""
+    """Format the values of all found points as strings, as `_text_of` does for one value."""
     table = points.series
     texts = np.full(len(table), b"", object)
     for data_type, every in points.values.items():
@@ -219,7 +225,7 @@ def _texts_of(points: LastPoints) -> Values:
 
 
 def _text_of(value: Any) -> bytes:
-    """A value as text, as INSERT accepts it. Only the quotes of TEXT are missing."""
+    """Format a value as INSERT accepts it, except that TEXT gets no quotes."""
     if isinstance(value, bytes):
         return value
     if isinstance(value, np.floating):
@@ -228,7 +234,7 @@ def _text_of(value: Any) -> bytes:
 
 
 def _blob_text(value: bytes) -> bytes:
-    """Clients decode the column as UTF-8."""
+    """Format a BLOB in hexadecimal, because clients decode the column as UTF-8."""
     return b"0x" + value.hex().encode()
 
 

@@ -25,14 +25,14 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import split_series
 
 MANY_SERIES = 6
-"""A scan has a fixed cost. So fewer series are read one by one."""
+"""The number of series from which a scan pays off. A scan has a fixed cost, so fewer series are read one by one."""
 
 _MOST_SPANS = 64
-"""Each time range of a condition needs a scan of its own."""
+"""The maximum number of time ranges in a scanned condition. Each range needs a scan of its own."""
 
 
 class ReadPath(Enum):
-    """What computes the partial aggregates of one data group."""
+    """The way in which the partial aggregates of one data group are computed."""
 
     READERS = auto()
     """Each series has a reader in a store of this node."""
@@ -47,12 +47,15 @@ def has_many_series(count: int) -> bool:
 
 
 def can_scan(node: NodeParts) -> bool:
-    """False during an upgrade from a release whose scans have no conditions and no aggregates."""
+    """Tell whether scans support conditions and aggregates.
+
+    They do not during an upgrade from a release without them.
+    """
     return supports(node.cluster.state.format, Feature.SCAN_CLAUSES)
 
 
 def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spare_tests: int = 1) -> bool:
-    """True if scans can test the whole condition. `results_of` needs the spare test to leave out NaN."""
+    """Tell whether scans can test the whole condition. `results_of` needs the spare test to leave out NaN."""
     tested = tested_positions(condition)
     if tested and len({split_series(plan.series[at].path)[0] for at in tested.union(plan.wanted)}) > 1:
         return False
@@ -62,9 +65,10 @@ def can_scan_aggregates(plan: AggregatePlan, condition: Predicate | None, *, spa
 
 
 def uses_partial_aggregates(node: NodeParts, plan: AggregatePlan, condition: Predicate | None, grid: Grid) -> bool:
-    """True if a `SourceChoice` applies. Otherwise one pass over the rows feeds all functions.
+    """Tell whether the query can use partial aggregates, so that a `SourceChoice` applies.
 
-    Series by series, windows cannot overlap, and a condition on values would be tested once for each series.
+    Otherwise one pass over the rows feeds all functions. Aggregating series by series is then no option: it cannot
+    handle overlapping windows, and would test a condition on values once for each series.
     """
     needs_scan = grid.overlaps or (len(plan.wanted) > 1 and bool(tested_positions(condition)))
     return not needs_scan or (can_scan(node) and can_scan_aggregates(plan, condition))
@@ -91,7 +95,7 @@ class SourceChoice:
         return ReadPath.READERS if has_readers else ReadPath.ROWS
 
     def sources_of(self, group: GroupId, path: ReadPath) -> Iterator[tuple[Function, AggregateSource]]:
-        """The source for each call and series of a data group."""
+        """Yield the function and the source for each call and series of a data group."""
         source = self._source_of_scan(group) if path is ReadPath.SCAN else AggregateSource.POINTS
         for function, positions, _ in self._plan.calls:
             for position in positions:
@@ -105,7 +109,11 @@ class SourceChoice:
                     yield function, source
 
     def _gains_from_scan(self, group: GroupId) -> bool:
-        """Only scans use summaries, and search both ends. A reader finds a last point faster, and skips by values."""
+        """Tell whether a scan is better than a reader for each series of a local group.
+
+        Only scans use summaries, and search from both ends. A reader finds a last point faster, and can skip data by
+        its values.
+        """
         positions = self._plan.groups[group]
         if has_many_series(len(positions)):
             return True
@@ -130,7 +138,7 @@ class SourceChoice:
         return cheapest_source(functions, width, self._grid.first, self._summary_hour(group), tests_values=tests_values)
 
     def _summary_hour(self, group: GroupId) -> int | None:
-        """As `Sources.summary_hour`, for any series of a data group."""
+        """Return `Sources.summary_hour` for the first series of a data group that has one, or None."""
         hours = (
             self._sources.summary_hour(self._plan.series[position], *time_bounds(self.filters.of(position)))
             for position in self._plan.groups[group]

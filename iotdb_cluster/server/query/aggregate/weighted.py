@@ -43,13 +43,19 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 BATCH_CELLS = 65_536
-"""The most series times cells that are computed together. Each takes about 200 bytes while the results are made."""
+"""The maximum of series times cells in one batch. Each takes about 200 bytes while the results are computed."""
 
 _SCAN_COLUMNS = 15
-"""A page with more columns has fewer rows than a row group, which would then be decoded for several pages."""
+"""The maximum number of columns in one scan.
+
+A page with more columns has fewer rows than a row group, which would then be decoded for several pages.
+"""
 
 _SEARCH_GROWTH = 8
-"""Behind a skipped point, a search reads one minute. Each further range is so many times as long."""
+"""The factor by which each range of a backward search is longer than the previous one.
+
+The first range, before a skipped point, is one minute long.
+"""
 
 
 class WeightedCall(NamedTuple):
@@ -66,7 +72,7 @@ class WeightedAggregator:
         self._is_left_open = is_left_open
 
     async def columns(self, calls: Sequence[WeightedCall], windows: Groups) -> list[Column]:
-        """The results of each call in some windows."""
+        """Return a column for each call, with its results in the given windows."""
         if self._within.is_empty or windows.first > self._within.last + 1:
             return [empty_column(windows.count, DataType.DOUBLE)] * len(calls)
         if not all(map(self._sources.is_local, {call.series.group for call in calls})):
@@ -85,7 +91,7 @@ class WeightedAggregator:
 
 
 class _Table(NamedTuple):
-    """The calls with one formula. `calls` has the position in the batch for each row of `values`."""
+    """The calls that share one formula. `calls` has the position in the batch for each row of `values`."""
 
     values: HeldValues
     calls: Positions
@@ -96,14 +102,14 @@ _Feed = tuple[ColumnKey, int]
 
 
 class _Batch:
-    """Some distinct calls, whose cells all fit into memory."""
+    """A batch of distinct calls that is small enough for all their cells to fit into memory."""
 
     def __init__(self, sources: Sources, calls: Sequence[WeightedCall], cells: Cells) -> None:
         self._sources = sources
         self._calls = calls
         self._cells = cells
         self._first, self._last = int(cells.firsts[0]), int(cells.firsts[-1]) - 1
-        """The times of the points in the cells."""
+        """The first and the last timestamp that a point in the cells can have."""
         by_formula: dict[Formula, list[int]] = {}
         for position, call in enumerate(calls):
             by_formula.setdefault(call.formula, []).append(position)
@@ -154,14 +160,21 @@ class _Batch:
     # ---- the points next to the range
 
     async def _find_previous(self, table: _Table) -> None:
-        """A counter with a reading in the range needs the one before at any age, if only to report their gap."""
+        """Find the last point before the range for each series of a table.
+
+        Most series are searched only as far back as a value is held. A counter with a reading in the range needs its
+        previous reading at any age, if only to report the gap between them.
+        """
         held_from = max(LEAST_TIME, int(self._cells.edges[0]) - table.values.max_gap)
         has_rise = table.values.has_points & table.values.is_counter
         await self._search_back(table, np.flatnonzero(has_rise), LEAST_TIME)
         await self._search_back(table, np.flatnonzero(~has_rise), held_from)
 
     async def _search_back(self, table: _Table, rows: Positions, first: int) -> None:
-        """For some rows, find the last point from `first` on and before the range that their function does not skip."""
+        """Find the last point before the range, and not before `first`, for the given rows of a table.
+
+        Points that the function skips do not count.
+        """
         last = self._first - 1
         length = 60 * self._sources.context.precision.per_second
         while len(rows) and first <= last:
@@ -191,7 +204,7 @@ class _Batch:
         return points
 
     async def _add_earlier_points(self, table: _Table, rows: Positions, first: int, last: int) -> None:
-        """Offer all points between two times as the neighbours before the range."""
+        """Add all points from `first` to `last` as candidates for the last point before the range."""
         data_type = stored_as(table.values.formula.series_kind)
         by_name: dict[str, dict[str, int]] = {}
         for row in rows.tolist():
@@ -231,7 +244,10 @@ class _Batch:
     # ---- the points in the range
 
     def _similar_devices(self) -> dict[tuple[_Feed, ...], dict[str, list[int]]]:
-        """The devices that one scan reads, by their feeds. Each device has a row in the table of each feed."""
+        """Group the devices by their feeds, so that one scan can read each group.
+
+        Each device maps to its row in the table of each feed.
+        """
         of_device: dict[str, list[tuple[_Feed, int]]] = {}
         for number, table in enumerate(self._tables):
             data_type = stored_as(table.values.formula.series_kind)
@@ -247,7 +263,10 @@ class _Batch:
         return found
 
     def _read_local(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> list[int]:
-        """As `_scan`, for the local devices whose rows are stored in order. Returns the positions of the others."""
+        """Add the points of the local devices whose rows are stored in order, without a scan.
+
+        Returns the positions of the other devices, which need `_scan`.
+        """
         positions = {device: at for at, device in enumerate(devices)}
         by_group: dict[GroupId, list[str]] = {}
         for device, call in zip(devices, self._tables[feeds[0][1]].calls[rows[:, 0]].tolist(), strict=True):
@@ -300,7 +319,7 @@ class _Batch:
 
 
 def _series_table(places: Sequence[tuple[str, str]], data_type: DataType) -> SeriesTable:
-    """Some series of one type, given their devices and measurements."""
+    """Build a `SeriesTable` from pairs of device and measurement that all have one type."""
     devices: dict[str, int] = {}
     names: dict[str, int] = {}
     device_of = np.array([devices.setdefault(device, len(devices)) for device, _ in places], np.int64)

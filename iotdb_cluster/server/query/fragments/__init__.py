@@ -1,1 +1,1 @@
-"""Answers the queries of other nodes from the data groups of this node."""
+"""Serves the queries of other nodes from the data groups of this node."""

@@ -1,4 +1,8 @@
-"""Reads for the mirrored calls. Their callers look for a database in the group of its name, even if it is spread."""
+"""Reads series for the calls that mirror the cluster interface of IoTDB 0.10.
+
+Their callers look for a database in the group that its name belongs to, even if the database is spread over several
+groups.
+"""
 
 from collections.abc import Sequence
 
@@ -27,7 +31,7 @@ from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
 
 class OpenSeries(RemoteReader):
-    """A series that a caller has named. It is read anew for each time."""
+    """A series that a caller has opened for look-ups by timestamp. It is read anew for each timestamp."""
 
     opened_by = "querySingleSeriesByTimestamp"
 
@@ -42,13 +46,15 @@ class OpenPoints(OpenRows):
 
 
 class MirroredReads:
-    """Finds and reads series as a query does."""
+    """Finds and reads series for the mirrored calls, in the same way as a query does."""
 
     def __init__(self, node: NodeParts) -> None:
         self._node = node
 
     async def series_of(self, group: GroupId, path: str) -> Sequence[TimeseriesSchema]:
-        """The sorted matches in the databases whose names belong to a group, or in the spread one that has the path.
+        """Return the series that match `path`, sorted by path.
+
+        The search covers the databases whose names belong to `group`, or the spread database that contains the path.
 
         Raises `WrongGroup` if the path lies in a database of another group, and that may be due to a move.
         """
@@ -68,13 +74,13 @@ class MirroredReads:
         return sorted(found, key=lambda schema: schema.path)
 
     def local_points(self, asked: OpenSeries, reader: SeriesReader) -> OpenPoints:
-        """Take over the reader of a series of this node."""
+        """Wrap the reader of a local series as `OpenPoints`, which then owns the reader."""
         context = self._context()
         rows = LocalRows(asked.data_type, reader, self._node.context.settings.fetch_size, ReaderMemory(context, 1))
         return _open_points(asked, rows, context)
 
     async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
-        """Open a series of a spread database. One that does not exist has no points."""
+        """Open a series of a spread database. A series that does not exist has no points."""
         context, types = self._context(), (asked.data_type,)
 
         def matching(rows: Rows) -> Rows:

@@ -13,7 +13,10 @@ from iotdb_cluster.types.identity import GroupId, NodeId
 
 
 class OpenRows(RemoteReader):
-    """Rows that `openRows` has opened. Only one call at a time reads them. They have a `QueryContext` of their own."""
+    """A stream of rows that another node has opened with `openRows`.
+
+    Only one call at a time reads the stream, and it has a `QueryContext` of its own.
+    """
 
     opened_by = "openRows"
 
@@ -27,7 +30,7 @@ class OpenRows(RemoteReader):
         limit: int | None,
         page_bytes: int | None = None,
     ) -> None:
-        """The other node wants `limit` rows at most, in pages of at most `page_bytes`."""
+        """Create the reader. The other node wants at most `limit` rows, in pages of at most `page_bytes`."""
         super().__init__(group, requester, query_id)
         self._context = context
         self.pages = Pages(stream)
@@ -37,7 +40,10 @@ class OpenRows(RemoteReader):
         self._closing = False
 
     def next_page(self, max_rows: int, max_bytes: int, deadline: Deadline) -> tuple[Rows, bool]:
-        """The next rows, and whether they are the last. Raises if the reader was closed or the deadline has passed."""
+        """Return the next rows, and whether they are the last.
+
+        Raises if the reader was closed or the deadline has passed.
+        """
         with self._using:
             if self._closing:
                 raise RequestError("the rows were closed")
@@ -53,7 +59,7 @@ class OpenRows(RemoteReader):
         return rows, is_last
 
     def close(self) -> None:
-        """Free files and memory. If a call is reading, it does so when it ends, so this method never waits."""
+        """Free files and memory without waiting. If a call is reading, that call frees them when it ends."""
         self._closing = True
         self._context.end("the other node has ended the query")
         if self._using.acquire(blocking=False):

@@ -1,4 +1,4 @@
-"""Checks before a data group reads a series for another node: right group, right type, slot not moved."""
+"""The checks before a data group reads a series for another node: right group, right type, slot not moved."""
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -16,7 +16,8 @@ async def check_series(
 ) -> None:
     """Raise if another group holds the series, or if its type differs. The member must have caught up before.
 
-    The other node could not tell an empty answer from a series without points. Call `check_held` after the read.
+    Without this check, the other node could not tell a request to the wrong group from a series without points. Call
+    `check_held` after the read.
     """
     moved = [slot for slot in slots_here(node, member, path) if member.slots.states.state_of(slot).step is not None]
     await check_readable(node, member, moved, deadline)

@@ -1,4 +1,7 @@
-"""Answers calls for series, rows and aggregates from the data groups of this node (extension, data port)."""
+"""Serves other nodes' calls for series, rows and aggregates from the data groups of this node.
+
+These calls are an extension of the interface, and arrive on the data port.
+"""
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -50,7 +53,7 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
 MAX_SERIES = 100_000
-"""The most series in one call."""
+"""The maximum number of series in one call."""
 
 
 class Fragments:
@@ -60,7 +63,7 @@ class Fragments:
         self._node = node
 
     async def find_series(self, request: calls.SeriesRequest) -> calls.SeriesAnswer:
-        """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
         for pattern in request.patterns:
             paths.check_pattern(pattern)
         context = self._context(request)
@@ -80,7 +83,7 @@ class Fragments:
         return calls.SeriesAnswer(found, version)
 
     async def scan_devices(self, request: calls.ScanRequest) -> DevicePage:
-        """The first page of a scan. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the first page of a scan. Raises `SlotMoving` if a slot cannot be read here."""
         check_scan(request.scan)
         paths.check_database(request.database)
         if not all(paths.is_prefix(request.database, device) for device in request.scan.devices):
@@ -90,7 +93,10 @@ class Fragments:
         return read_page(self._node, member, request, context)
 
     async def changed_times(self, request: calls.ChangesRequest) -> DatabaseChanges | None:
-        """None if the group has nothing of the database. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the changed time ranges and the losses of a database, or None if the group has nothing of it.
+
+        Raises `SlotMoving` if a slot cannot be read here.
+        """
         member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
         has_database = request.database in member.store.schema.databases()
         backlog = member.store.reads.changes_of(request.database).backlog
@@ -101,7 +107,10 @@ class Fragments:
         return DatabaseChanges(backlog, losses) if has_database else None
 
     async def last_points(self, request: calls.LastPointsRequest) -> bytes:
-        """The last points of the first series, encoded. Raises `SlotMoving` if a slot cannot be read here."""
+        """Return the encoded last points of as many of the first series as fit in one response.
+
+        Raises `SlotMoving` if a slot cannot be read here.
+        """
         series, context = request.series, self._context(request)
         for device in series.devices:
             paths.check_device(device)
@@ -112,7 +121,7 @@ class Fragments:
         open_devices = partial(open_held_devices, self._node, member)
 
         def first_points(limits: PageLimits) -> LastPoints:
-            """Each series counts as one cell."""
+            """Find the last points of the first `limits.cells` series. Each series counts as one cell."""
             wanted = np.arange(limits.cells)
             points = LastPoints(series.take(wanted), PageStrings(limits, len(wanted), len(wanted)).count)
             LastPointSearch(points, open_devices, request.first, request.last, context.check).run(wanted)
@@ -122,9 +131,9 @@ class Fragments:
         return encode_last_points(points, self._node.page_max_bytes)
 
     async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
-        """Partial aggregates of some series, encoded. If one series fails, the whole call does.
+        """Return the encoded partial aggregates of some series. If one series fails, the whole call fails.
 
-        Only nodes up to 0.6.0 ask for this, during an upgrade. Later ones scan.
+        Only nodes up to 0.6.0 make this call, during an upgrade. Later releases use scans.
         """
         grid = Grid.of(request.windows)
         if grid.count * len(request.series) > MAX_CELLS:
@@ -147,7 +156,7 @@ class Fragments:
         return found
 
     async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
-        """The amount of data of some series, for EXPLAIN."""
+        """Return how much data the given series have, for EXPLAIN."""
         for path, _, _ in request.reads:
             paths.check_series(path)
         member = await self._level(request, self._deadline(request.timeout_ms))
@@ -186,12 +195,15 @@ class Fragments:
         return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
 
     def next_rows(self, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> calls.RowsPage:
-        """The next page of a reader. Raises if the reader has ended or was idle for too long."""
+        """Return the next page of a reader. Raises if the reader has ended or was idle for too long."""
         rows = self._node.readers.find(group, reader, OpenRows)
         return self._page(reader, rows, max_rows, self._deadline(timeout_ms))
 
     def _page(self, reader: int, rows: OpenRows, max_rows: int, deadline: Deadline) -> calls.RowsPage:
-        """The reader ends with its last page. It also ends with an error, because it may have lost rows by that."""
+        """Read the next page of a reader, and end the reader after its last page.
+
+        An error also ends the reader, because rows may have been lost.
+        """
         is_last = True
         try:
             page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.result_page_bytes, deadline)
@@ -205,7 +217,10 @@ class Fragments:
         return Deadline.after(clock, min(max(0, timeout_ms), settings.query_timeout_ms))
 
     def _context(self, request: calls.ReadRequest) -> QueryContext:
-        """Callers do not cancel a call, so an abandoned one ends at its deadline."""
+        """Create the query context for a request.
+
+        Callers never cancel a call, so an abandoned call ends at its deadline.
+        """
         node = self._node.context
         context = QueryContext(0, node.clock, node.settings, request.consistency, others=node.large_queries)
         context.deadline = self._deadline(request.timeout_ms)
@@ -215,9 +230,9 @@ class Fragments:
     async def _level(
         self, request: calls.ReadRequest, deadline: Deadline, slots: Sequence[Slot] = ()
     ) -> DataGroupMember:
-        """The member that a request is for, after it has caught up as the request demands.
+        """Return the local member of the request's group, once it has caught up as the consistency level demands.
 
-        Raises `NoReplica` if this node has none, and `SlotMoving` if one of the slots cannot be read here.
+        Raises `NoReplica` if this node has no such member, and `SlotMoving` if one of the slots cannot be read here.
         """
         try:
             consistency = ConsistencyLevel(request.consistency)
@@ -236,7 +251,7 @@ class Fragments:
 
 
 def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.ExtentAnswer:
-    """The amount of data that some reads would find in a store."""
+    """Return how many files and rows the given reads would find in a store."""
     found = reduce(Extent.with_more, [store.reads.extent(*read) for read in reads], Extent())
     return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
 
@@ -244,7 +259,7 @@ def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.Ext
 async def _aggregate(
     store: GroupStore, series: Sequence[calls.WindowsOfSeries], grid: Grid, guard: Guard
 ) -> Mapping[int, SeriesAggregates]:
-    """The partial aggregates of the points of each series that fulfil its condition."""
+    """Compute the partial aggregates of each series, from the points that meet its condition."""
 
     def one_by_one(position: int) -> Aggregator:
         one = series[position]

@@ -32,7 +32,7 @@ _MOMENTS = {
     "stddev": (1, True), "stddev_samp": (1, True), "stddev_pop": (0, True), "variance": (1, False),
     "var_samp": (1, False), "var_pop": (0, False),
 }  # fmt: skip
-"""The delta degrees of freedom (`ddof` in NumPy), and whether the result is the square root."""
+"""The variance functions: their delta degrees of freedom (`ddof` in NumPy), and whether they take the square root."""
 _BY_ANOTHER = frozenset({"max_by", "min_by"})
 STANDARD = frozenset(Function)
 AGGREGATES = STANDARD | {"mode", "count_if", "time_duration", "count_time", *_BY_ANOTHER, *_MOMENTS, *WEIGHTED}
@@ -49,18 +49,18 @@ _NEEDS_ORDER = (
     "Aggregate functions [MIN_VALUE, MAX_VALUE] only support data types "
     "[INT32, INT64, FLOAT, DOUBLE, STRING, DATE, TIMESTAMP]"
 )
-"""The messages are those of Apache IoTDB, which users and their tools know."""
+"""The error messages for wrong argument types. They match Apache IoTDB's, which users and their tools know."""
 
 
 def arguments_of(call: Call) -> Sequence[Expression]:
-    """The arguments that are columns. The second argument of `count_if` is a rule as text."""
+    """Return the arguments of a call that are columns. The second argument of `count_if` is not: it is a rule."""
     if call.name == "count_time":
         return (Time(),)
     return call.arguments[:1] if call.name == "count_if" else call.arguments
 
 
 def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Rules) -> SqlType:
-    """The type of an aggregate's result. Raises 401 for arguments that the function does not accept."""
+    """Return the type of an aggregate's result. Raises 401 for arguments that the function does not accept."""
     name = call.name
     wanted = 2 if name in _BY_ANOTHER or name == "count_if" else 1
     if len(call.arguments) != wanted:
@@ -91,7 +91,10 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
 
 
 def _check_merged_types(call: Call, known: Mapping[Expression, SqlType]) -> None:
-    """The result of the call is a value of any of its series, so one type must hold the values of all."""
+    """Refuse a call that merges series of incompatible types.
+
+    The result of the call is a value of any of its series, so one type must hold the values of all.
+    """
     argument = call.arguments[0]
     if isinstance(argument, MergedSeries):
         types = {stored_as(known[Path(path)]) for path in argument.paths}
@@ -103,19 +106,19 @@ def _check_merged_types(call: Call, known: Mapping[Expression, SqlType]) -> None
 
 
 def prefers_nan(name: str, data_type: DataType) -> bool:
-    """True if one NaN among the values is the result, because partial aggregates take it as the greatest value."""
+    """Tell whether a single NaN value makes the result NaN. Partial aggregates treat NaN as the greatest value."""
     return data_type in DECIMALS and name in (Function.MAX_VALUE, Function.EXTREME)
 
 
 def must_be_exact(function: Function, data_type: DataType, rules: Rules) -> bool:
-    """True if `check_exact` must check the result of a function."""
+    """Tell whether `check_exact` must check the result of a function."""
     is_whole = data_type in (DataType.INT32, DataType.INT64)
     may_not_round = function is Function.SUM or (function is Function.AVG and not rules.rounds_means)
     return is_whole and may_not_round and not rules.rounds_integers
 
 
 def functions_for(function: Function, data_type: DataType, *, is_exact: bool) -> frozenset[Function]:
-    """A function, with those that `check_exact` needs for it."""
+    """Return the function together with any other functions that `check_exact` needs to check its result."""
     is_large = is_exact and data_type is DataType.INT64
     return frozenset({function, Function.MIN_VALUE, Function.MAX_VALUE} if is_large else {function})
 
@@ -130,23 +133,26 @@ def check_exact(found: SeriesAggregates, function: Function, argument: str) -> N
 
 
 def prefer_numbers(column: Column, of_numbers: Column) -> Column:
-    """The results without NaN, in the groups that have a number."""
+    """Return `of_numbers`, the results that ignore NaN, for groups that have a number, and `column` for the rest."""
     if of_numbers.valid is None:
         return of_numbers
     return Column(np.where(of_numbers.valid, of_numbers.values, column.values), column.valid)
 
 
 class Accumulator(Protocol):
-    """Computes one aggregate for each group. The batches of one series ascend, but several series may follow."""
+    """Computes one aggregate for each group.
+
+    The batches of one series arrive in order of time, but several series may follow each other.
+    """
 
     size_bytes: int
-    """The size of the rows that it keeps."""
+    """The size of the rows that the accumulator keeps in memory."""
 
     def add(self, rows: Rows, source: Hashable) -> None:
         """Add a batch. Its columns are the arguments. `source` tells the series of GROUP BY LEVEL apart."""
 
     def result(self) -> Column:
-        """The result of each group. Without values, counts are 0 and other results are null."""
+        """Return the result of each group. Without values, counts are 0 and other results are null."""
 
 
 def accumulator(
@@ -157,10 +163,10 @@ def accumulator(
     times: Times | None = None,
     count_strings: Callable[[int], None] | None = None,
 ) -> Accumulator:
-    """The accumulator of a call whose arguments have these types.
+    """Create the accumulator for a call whose arguments have the given types.
 
-    With `times`, the groups and the added rows have positions in the place of times, and these are the real ones.
-    `count_strings` learns of the growth of strings that `size_bytes` leaves out.
+    If `times` is given, the groups and the added rows use row positions in place of timestamps, and `times` has the
+    real timestamps. `count_strings` is told of the growth of strings that `size_bytes` leaves out.
     """
     if call.name in _MOMENTS:
         return _Moments(call, groups)
@@ -215,7 +221,10 @@ class _Standard:
 
 
 class _Moments:
-    """Variance and deviation. Batches are merged as Apache IoTDB merges them, so that the last digits agree."""
+    """The accumulator for variance and standard deviation.
+
+    Batches are merged as Apache IoTDB merges them, so that the last digits agree.
+    """
 
     size_bytes = 0
 
@@ -224,7 +233,10 @@ class _Moments:
         self._groups = groups
         self._counts, self._means, self._squares = np.zeros((3, groups.count))
         self._origins = np.zeros(groups.count, np.int64)
-        """Large integers count from the first one of their group, because DOUBLE cannot tell them apart."""
+        """The offset that is subtracted from each group's values.
+
+        Large integers are taken relative to the first one of their group, because DOUBLE cannot tell them apart.
+        """
 
     def add(self, rows: Rows, source: Hashable) -> None:
         points = rows.columns[0].present(rows.times)
@@ -253,7 +265,10 @@ class _Moments:
 
 
 class _PickedBy:
-    """`max_by` and `min_by`: the first argument at the first row where the second one is greatest or smallest."""
+    """The accumulator for `max_by` and `min_by`.
+
+    The result is the first argument in the first row where the second argument is greatest or smallest.
+    """
 
     def __init__(self, call: Call, types: Sequence[DataType], groups: Groups, rules: Rules) -> None:
         greatest = "greatest" if rules.nan_is_greatest else "greatest number"
@@ -281,7 +296,7 @@ class _PickedBy:
 
 
 class _Collected:
-    """`mode` and `count_if` need all values of a group at once."""
+    """The accumulator for `mode` and `count_if`. It keeps its rows, because it needs all values of a group at once."""
 
     def __init__(self, call: Call, types: Sequence[DataType], groups: Groups) -> None:
         self._call = call
@@ -317,13 +332,13 @@ class _Collected:
         return column
 
     def _values_of(self, rows: Rows) -> Iterator[tuple[Positions, Values, Positions]]:
-        """Some groups with rows at a time: their numbers, the values of one after the other, and their lengths."""
+        """Yield the non-empty groups in batches: their numbers, their concatenated values, and their lengths."""
         numbers, begins, ends = self._groups.runs(rows.times)
         for some, places, _, lengths in gathered(begins, ends):
             yield numbers[some], rows.columns[0].values[places], lengths
 
     def _run_counts(self, truths: Values, lengths: Positions) -> Positions:
-        """For each group, the number of runs in which the condition is true and whose length fulfils `keep`."""
+        """Count, for each group, the runs of rows in which the condition is true and whose length meets `keep`."""
         keep = self._call.arguments[1]
         ends = lengths.cumsum()
         is_first = np.append(True, truths[1:] != truths[:-1])
@@ -335,7 +350,7 @@ class _Collected:
 
 
 def _most_frequent(values: Values, lengths: Positions) -> Positions:
-    """For each group of consecutive values, the first position of one that occurs most often."""
+    """Return the first position of a most frequent value in each group of consecutive values."""
     if values.dtype.kind == "f":
         # Arrow compares the bits, but both zeros are one value, and so are all NaN.
         values = np.where(np.isnan(values), np.nan, values + 0.0)
@@ -345,7 +360,7 @@ def _most_frequent(values: Values, lengths: Positions) -> Positions:
 
 
 def _codes_of(values: Values) -> Positions:
-    """Equal values get the same number, which is below their count."""
+    """Return an integer code for each value. Equal values get the same code, and all codes are below `len(values)`."""
     array = pa.array(values, pa.large_binary() if values.dtype.hasobject else None)
     codes: Positions = pc.dictionary_encode(array).indices.to_numpy()
     return codes

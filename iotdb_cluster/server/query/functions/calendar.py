@@ -16,7 +16,7 @@ from iotdb_cluster.sql.tree import TimeGroups
 from iotdb_cluster.types.precision import Precision
 
 RUN_MAX_WINDOWS = 4_096
-"""The most windows of days in one grid. It limits time and memory, because each of them is computed."""
+"""The maximum number of calendar windows in one grid. It limits time and memory, because each window is computed."""
 
 
 class Calendar:
@@ -42,11 +42,11 @@ class Calendar:
 
     @property
     def span(self) -> tuple[int, int]:
-        """The first and the last time that can lie in a window."""
+        """Return the first and the last timestamp that can lie in a window."""
         return self._start + self._shift, self._end - 1 + self._shift
 
     def grids(self, numbers: range) -> Iterator[Grid]:
-        """The windows with these numbers, in order."""
+        """Yield the windows with these numbers in order, as grids of equally long windows."""
         if self.is_regular:
             if numbers:
                 start = self._start_of(numbers.start)

@@ -1,4 +1,4 @@
-"""CAST: converts values of one type to another."""
+"""Implements CAST, which converts values from one type to another."""
 
 import math
 from typing import Any
@@ -18,7 +18,7 @@ _LEAST_PLAIN, _LEAST_WITH_EXPONENT = 1e-3, 1e7
 
 
 def cast_kind(name: str) -> DataType | LogicalType:
-    """The type that CAST names. Raises 401 for an unknown type."""
+    """Return the type that CAST names. Raises 401 for an unknown type."""
     if name in DataType.__members__:
         return DataType[name]
     if name in LogicalType.__members__:
@@ -72,7 +72,7 @@ def _from_text(array: Any, to_type: DataType) -> Any:
 
 
 def decimal_text(value: float, data_type: DataType = DataType.DOUBLE) -> str:
-    """A decimal number as Java prints it: `1.5`, `20.0`, `1.0E10`."""
+    """Format a floating-point number as Java prints it: `1.5`, `20.0`, `1.0E10`."""
     if not math.isfinite(value):
         return {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}[str(float(value))]
     number = np.float32(value) if data_type is DataType.FLOAT else np.float64(value)
@@ -83,7 +83,10 @@ def decimal_text(value: float, data_type: DataType = DataType.DOUBLE) -> str:
 
 
 def decimal_texts(values: Values, data_type: DataType) -> Values:
-    """`decimal_text` of each value, as bytes. For numbers without an exponent, Python and numpy print the same."""
+    """Format each value like `decimal_text`, as bytes.
+
+    Numbers without an exponent take a fast path, because Python and NumPy print them in the same way.
+    """
     sizes = np.abs(values.astype(np.float64))
     is_plain = (sizes == 0) | ((sizes >= _LEAST_PLAIN) & (sizes < _LEAST_WITH_EXPONENT))
     if data_type is DataType.FLOAT:

@@ -1,6 +1,6 @@
-"""Cells: the times between all borders of some windows.
+"""Divides time into cells, the intervals between the borders of a query's windows.
 
-Cells never overlap, and leave no time out, whatever the windows do. The result of a window is the sum of its cells.
+Cells never overlap and leave no gaps, even if the windows do. The result of a window is the sum of its cells.
 """
 
 from typing import NamedTuple
@@ -19,7 +19,7 @@ Amounts = NDArray[np.float64]
 
 
 class QueryRange(NamedTuple):
-    """The range of a query. It has the points from `first` to `last`, and the time from `start` to `end`.
+    """The time range of a query. It contains the points from `first` to `last`, and lasts from `start` to `end`.
 
     `time < 10` and `time <= 10` both end at 10. They differ only in the point at that time.
     """
@@ -36,13 +36,13 @@ class QueryRange(NamedTuple):
         return self.start > self.end or self.first > self.last + 1
 
     def until(self, time: int) -> "QueryRange":
-        """The part up to a time. It leaves room for the border after its last point."""
+        """Return the part of the range up to `time`. The end is capped so that the border after it cannot overflow."""
         time = min(time, GREATEST_TIME - 2)
         return self._replace(last=min(self.last, time), end=min(self.end, time))
 
 
 class Cells:
-    """The cells of some windows within a range that is not empty. At least one window begins up to its end.
+    """The cells of some windows within a non-empty time range. At least one window must begin by the range's end.
 
     Cell k lasts from `edges[k]` to `edges[k + 1]`. It has the points from `firsts[k]` on and before `firsts[k + 1]`.
     So a point on an edge lies in one of the two cells there, as the query says.
@@ -59,13 +59,16 @@ class Cells:
         self._windows = windows.count
 
     def is_in_window(self, times: Times) -> Mask:
-        """False for the points between two windows. All times lie in the cells."""
+        """Return a mask of the timestamps that lie in a window, not between two. All must lie in the cells."""
         cells = self.firsts.searchsorted(times, "right") - 1
         found: Mask = self._begins.searchsorted(cells, "right") > self._ends.searchsorted(cells, "right")
         return found
 
     def by_window(self, amounts: Amounts) -> Amounts:
-        """Add up a table with a row for each series and a column for each cell. Windows after the range get 0."""
+        """Sum a table with a row per series and a column per cell into one with a column per window.
+
+        Windows after the range get 0.
+        """
         offsets = self.count * np.arange(len(amounts))[:, np.newaxis]
         runs = Runs((offsets + self._begins).ravel(), (offsets + self._ends).ravel())
         found = np.zeros((len(amounts), self._windows))
@@ -74,9 +77,9 @@ class Cells:
 
 
 class CellRuns:
-    """The times of the points of several series, divided into a run for each series and cell that has any.
+    """The timestamps of several series, divided into one run for each series and cell that has points.
 
-    The series follow each other, and each ends at its position in `ends`. All times lie in the cells.
+    The series follow each other, and each ends at its position in `ends`. All timestamps lie in the cells.
     """
 
     def __init__(self, cells: Cells, times: Times, ends: Positions) -> None:
@@ -98,9 +101,9 @@ class CellRuns:
         return self.begins.searchsorted(points, "right") - 1
 
     def steps(self, max_gap: int) -> tuple["Steps", Amounts]:
-        """The step from each point to the next one, and the time that values hold within each run.
+        """Return the step from each point to the next one, and the total time for which values are held in each run.
 
-        The series of a device mostly share their times, so this is computed once for all of them.
+        The series of a device mostly share their timestamps, so this is computed once for all of them.
         """
         if max_gap not in self._steps:
             steps = Steps.between(self.times[:-1], self.times[1:], max_gap)
@@ -108,7 +111,7 @@ class CellRuns:
         return self._steps[max_gap]
 
     def sums(self, amounts: Amounts) -> Amounts:
-        """The sum of each run, given an amount for each step. It clears those of the steps that leave a run."""
+        """Return the sum of each run, given an amount for each step. Steps that leave a run are zeroed in `amounts`."""
         amounts[self.lasts[:-1]] = 0
         if self.begins[-1] < len(amounts):
             return np.add.reduceat(amounts, self.begins)
@@ -132,6 +135,6 @@ class Steps(NamedTuple):
 
 
 def time_between(earlier: Times, later: Times) -> NDArray[np.uint64]:
-    """The difference of two i64 may overflow. Read as u64, the result is correct."""
+    """Return `later - earlier` as u64. The difference of two i64 may overflow, but is correct when read as u64."""
     found: NDArray[np.uint64] = (later - earlier).view(np.uint64)
     return found

@@ -26,7 +26,7 @@ _GREATEST_FLOAT = float(np.finfo(np.float32).max)
 
 
 def with_typed_constants(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Call:
-    """A call of `COMPARING` with converted constants. Raises 401 for a constant that cannot be converted."""
+    """Return a call of a `COMPARING` function with its constants converted. Raises 401 if one cannot be converted."""
     if call.name in SCALARS:
         kind_of(call, kinds)
         limits = [option(call, name, _number, "a number") for name in SCALARS[call.name].options]
@@ -41,7 +41,7 @@ def with_typed_constants(call: Call, kinds: Mapping[Expression, SqlType], rules:
 
 
 def date_number(text: str) -> int:
-    """A date such as `2024-02-29` or `2024/2/29` as the number that stores it: 20240229. Raises `ValueError`."""
+    """Convert a date such as `2024-02-29` or `2024/2/29` to its stored number, 20240229. Raises `ValueError`."""
     found = _DATE.fullmatch(text)
     if found is None:
         raise ValueError("not a date")
@@ -55,7 +55,7 @@ def _number(text: str) -> Constant:
 
 
 def _folded(expression: Expression) -> Expression:
-    """The value of an expression that has only constants, such as `10 - 1`."""
+    """Replace an expression of constants, such as `10 - 1`, with its value. Return other expressions unchanged."""
     if isinstance(expression, Call) and all(isinstance(part, Call | Constant) for part in parts_of(expression)):
         value = constant_value(expression)
         if value is not None:
@@ -86,7 +86,7 @@ def _typed(constant: Constant, subject: Expression, kind: SqlType, rules: Rules)
 
 
 def _converted(constant: Constant, data_type: DataType) -> Value:
-    """The constant, as it is written, as a value of a type (docs/internals/wire/client-2020.md, "SQL")."""
+    """Convert a constant, as it was written, to a value of a type (docs/internals/wire/client-2020.md, "SQL")."""
     value, text = constant.value, constant.text
     if data_type is DataType.TEXT:
         return (value if isinstance(value, str) else text).encode("utf-8", "surrogateescape")

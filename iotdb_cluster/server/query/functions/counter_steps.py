@@ -1,4 +1,6 @@
-"""What the step between two readings of a counter adds to `increase` (docs/sql.md, "Counters and meters").
+"""Computes how much each step of a counter adds to `increase` (docs/sql.md, "Counters and meters").
+
+A step leads from one reading to the next.
 
 Each rule looks only at these two readings. So the result does not depend on where windows begin.
 """
@@ -15,23 +17,32 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values
 
 _JITTER_RATIO = 10
-"""A fall of up to a tenth is jitter. It is a negative step, which the next rise cancels."""
+"""The threshold for jitter: a fall of up to a tenth is a negative step, which the next rise cancels."""
 _LONGEST_CROSSING = 100
-"""The wrap of a signed byte is longer, and so is the step to error codes such as -127 and -9999."""
+"""The largest step across zero that counts as a real change.
+
+The wrap of a signed byte is larger, and so is the step to error codes such as -127 and -9999.
+"""
 _NEAR_ZERO_RATIO = 100
-"""A meter that runs backwards stays negative when it restarts. So a hundredth of the lower reading counts as zero."""
+"""The tolerance around zero: a negative reading within a hundredth of the lower reading counts as zero.
+
+It is needed because a meter that runs backwards stays negative when it restarts.
+"""
 _LOPSIDED_RATIO = 5
-"""A crossing that lies almost wholly above zero leads to an error code such as -1, or is a restart just below zero."""
+"""The ratio beyond which a step across zero lies almost wholly above zero, and counts as a leap.
+
+Such a step leads to an error code such as -1, or is a restart just below zero.
+"""
 
 
 class CounterSteps(NamedTuple):
     rises: Amounts
     assumed: dict[Assumption, Positions]
-    """The steps whose two readings leave their rise in doubt."""
+    """The positions of the steps whose rise is in doubt, by the assumption that was made about them."""
 
 
 def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_restart: bool) -> CounterSteps:
-    """The steps between pairs of readings. `is_bridged` is false where their gap is too long."""
+    """Compute the rise between each pair of readings. `is_bridged` is false where their gap is too long."""
     rises = subtract(later, earlier)
     (gaps,) = (~is_bridged).nonzero()
     assumed = {Assumption.LONG_GAP: gaps[rises[gaps] != 0]}
@@ -50,6 +61,9 @@ def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_resta
 
 
 def _is_leap(low: Amounts, high: Amounts) -> Mask:
-    """The direction must not matter. Otherwise only one of the steps to an error code and back would count."""
+    """Return a mask of the steps that leap across zero, given the lower and the higher reading of each.
+
+    The direction must not matter. Otherwise only one of the steps to an error code and back would count.
+    """
     is_long = (high - low > _LONGEST_CROSSING) & (high > low / _NEAR_ZERO_RATIO)
     return (low < 0) & (is_long | (high > -low * _LOPSIDED_RATIO))

@@ -33,11 +33,14 @@ _OPERATORS = {
 _SIGNS = ("negative", "abs")
 
 _SPLITS_MAX = 6
-"""How often rows are split for one expression (docs/sql.md, "Numbers"). Each split may double the work."""
+"""The maximum number of times that rows are split for one expression (docs/sql.md, "Numbers").
+
+Each split may double the work.
+"""
 
 
 def needs_all_rows(*expressions: Expression | None) -> bool:
-    """True if a function needs other rows, such as the previous one. Then all rows must be in memory."""
+    """Tell whether a function needs other rows, such as the previous one. In that case all rows must be in memory."""
     return any(
         isinstance(part, Call) and part.name in SCALARS and SCALARS[part.name].is_whole
         for expression in expressions
@@ -48,7 +51,7 @@ def needs_all_rows(*expressions: Expression | None) -> bool:
 
 @value
 class Layout:
-    """The meaning of rows: the expression that each column stands for, the types, and how NaN compares."""
+    """A description of rows: the expression that each column stands for, the types, and how NaN compares."""
 
     names: Sequence[Expression]
     kinds: Mapping[Expression, SqlType]
@@ -56,7 +59,7 @@ class Layout:
 
 
 def constant_value(expression: Expression) -> Value:
-    """The value of an expression without series. Integers stay integers."""
+    """Evaluate an expression that contains no series. Integers stay integers."""
     kind_of(expression, {})
     found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
     known: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
@@ -77,11 +80,11 @@ class Batch:
         self._nan_is_greatest = layout.nan_is_greatest
         self._arrays: dict[Expression, Array] = {}
         self._whole_rows: dict[Expression, Mask] = {}
-        """For each operator that has a whole number as its result in only some rows: these rows."""
+        """A mask of the rows with a whole-number result, for each operator that has such a result in only some rows."""
         self._splits_left = _SPLITS_MAX
 
     def column(self, expression: Expression, data_type: DataType | None = None) -> Column:
-        """The values of an expression. Numbers become those of `data_type`, which a null constant gets, too."""
+        """Evaluate an expression as a column. If `data_type` is given, numbers and a null constant get that type."""
         kind = kind_of(expression, self._kinds)
         if kind is None:
             return empty_column(len(self.times), DataType.BOOLEAN if data_type is None else data_type)
@@ -105,14 +108,17 @@ class Batch:
         return _column(found, stored_as(kind), len(self.times))
 
     def _split_column(self, expression: Expression, is_whole: Mask, data_type: DataType) -> Column:
-        """Compute the rows with whole numbers apart from the others, which would turn them into DOUBLE."""
+        """Compute the rows with whole-number results separately from the others, which would turn them into DOUBLE."""
         places = np.flatnonzero(is_whole), np.flatnonzero(~is_whole)
         batches = [_PartialBatch(self, chosen) for chosen in places]
         parts = [Rows(batch.times, (batch.column(expression),)) for batch in batches]
         return concat_rows(parts, (data_type,)).take(np.concatenate(places).argsort()).columns[0]
 
     def _refuse_large_parts(self, expression: Expression) -> None:
-        """These rows are not split any further, so all of them are DOUBLE. That is exact only for small numbers."""
+        """Refuse an expression with large intermediate values once its rows cannot be split any more.
+
+        All rows are then computed as DOUBLE, which is exact only for small numbers.
+        """
         parts = [self._arrays[part] for part in parts_of(expression) if part in self._arrays]
         if any(
             (pa.types.is_integer(each.type) or pa.types.is_floating(each.type)) and _is_rounded(each) for each in parts
@@ -123,7 +129,7 @@ class Batch:
             )
 
     def mask(self, condition: Expression) -> Mask:
-        """The rows at which a condition is true. Null counts as false."""
+        """Return a mask of the rows for which a condition is true. Null counts as false."""
         column = self.column(condition)
         values: Mask = column.values if column.valid is None else column.values & column.valid
         return values
@@ -140,7 +146,7 @@ class Batch:
             )
 
     def computed(self, expression: Expression) -> Array:
-        """The values of an expression as Arrow has them. A result of type DOUBLE may still be integers."""
+        """Evaluate an expression as an Arrow array or scalar. A result of SQL type DOUBLE may still hold integers."""
         if expression in self._arrays:
             return self._arrays[expression]
         known = self._columns.get(expression)
@@ -279,7 +285,7 @@ class Batch:
 
 
 class _PartialBatch(Batch):
-    """Some rows of a batch that has already computed the expression for all rows, and has not refused it."""
+    """A subset of the rows of a batch. The whole batch has already computed the expression without refusing it."""
 
     def __init__(self, batch: Batch, places: Positions) -> None:
         rows = Rows(batch.times, tuple(batch._columns.values())).take(places)
@@ -289,7 +295,10 @@ class _PartialBatch(Batch):
         self._splits_left = batch._splits_left - 1
 
     def _refuse_rounded(self, expression: Expression, found: Array) -> None:
-        """Large numbers pass if DOUBLE holds them exactly, as they did for all rows."""
+        """Refuse only the integers that DOUBLE would really change.
+
+        Large numbers pass if DOUBLE holds them exactly, as they did for the whole batch.
+        """
         if pa.types.is_integer(found.type):
             is_changed = pc.not_equal(_difference(found, as_double(found)), 0.0)
             super()._refuse_rounded(expression, pc.if_else(is_changed, found, 0))
@@ -303,17 +312,17 @@ def _inverted(call: Call, found: Array) -> Array:
 
 
 def _difference(whole: Array, decimal: Array) -> Array:
-    """A DOUBLE that has the sign of `whole - decimal`, and is 0 only if both are equal."""
+    """Return a DOUBLE that has the sign of `whole - decimal`, and is 0 only if both are equal."""
     # DOUBLE holds each of the two parts of the whole number exactly.
     high = pc.multiply(pc.divide(whole, 2048), 2048)
     return pc.add(pc.subtract(as_double(high), decimal), as_double(pc.subtract(whole, high)))
 
 
 def _arithmetic(name: str, numbers: list[Array]) -> tuple[Array, Array | None]:
-    """The result of an operator: whole numbers if possible, because DOUBLE cannot hold nanoseconds since 1970.
+    """Apply an arithmetic operator, in integers if possible, because DOUBLE cannot hold nanoseconds since 1970.
 
-    After an overflow or a remainder by zero, all rows are DOUBLE. Only then is there a second result, which marks
-    the rows that have a whole number as their result.
+    After an overflow or a remainder by zero, all rows are DOUBLE. Only then is the second result not None: it marks the
+    rows that have a whole number as their result.
     """
     operator = _remainder if name == "%" else _OPERATORS[name]
     decimal = operator(*map(as_double, numbers))
@@ -328,12 +337,12 @@ def _arithmetic(name: str, numbers: list[Array]) -> tuple[Array, Array | None]:
 
 
 def _is_rounded(numbers: Array) -> bool:
-    """True if some numbers are so large that DOUBLE rounds whole numbers of this size."""
+    """Tell whether any number is so large that DOUBLE rounds whole numbers of this size."""
     return bool(pc.any(pc.greater_equal(pc.abs(as_double(numbers)), float(EXACT_IN_DOUBLE))).as_py())
 
 
 def _remainder(one: Array, other: Array) -> Array:
-    """The remainder with the sign of the first number, as Java and C have it."""
+    """Return the remainder with the sign of the first number, as in Java and C."""
     filled = [pc.fill_null(each, 0) for each in (one, other)]
     numbers = [each.as_py() if isinstance(each, pa.Scalar) else each.to_numpy(zero_copy_only=False) for each in filled]
     with np.errstate(all="ignore"):

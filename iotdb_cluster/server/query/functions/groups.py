@@ -1,4 +1,4 @@
-"""GROUP BY: divides rows into sessions, or into runs of rows with similar values."""
+"""Divides rows into groups for GROUP BY: into sessions, or into runs of rows with similar values."""
 
 from itertools import pairwise
 from operator import eq, ge, gt, le, lt, ne
@@ -18,9 +18,9 @@ _SIGNS = {">=": ge, "<=": le, ">": gt, "<": lt, "=": eq, "!=": ne}
 
 
 def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
-    """The rows that belong to a group. Rows without a value do not, unless the query says `ignoreNull=false`.
+    """Return a mask of the rows that can belong to a group, or None for all rows.
 
-    None means all rows.
+    Rows whose `control` value is null are left out, unless the query says `ignoreNull=false`.
     """
     if isinstance(grouping, SessionGroups | TimeGroups) or control is None or not grouping.ignore_null:
         return None
@@ -30,7 +30,7 @@ def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
 def row_groups(
     grouping: Grouping, times: Times, control: Column | None, kind: SqlType | None, ends: Positions
 ) -> Groups:
-    """Divide rows into groups of consecutive ones, by their positions. The rows of each device end at one of `ends`."""
+    """Divide rows into groups of consecutive rows, given as positions. `ends` says where each device's rows end."""
     count = len(times)
     if not count:
         return Groups(times, times)
@@ -63,14 +63,14 @@ def row_groups(
 
 
 def satisfied(keep: str, lengths: Values) -> Mask:
-    """The lengths that fulfil a rule such as `keep >= 3`."""
+    """Return a mask of the lengths that meet a rule such as `keep >= 3`."""
     _, sign, number = keep.split()
     found: Mask = _SIGNS[sign](lengths, int(number))
     return found
 
 
 def _begins(is_break: Mask, firsts: Positions) -> Positions:
-    """The first row of each group. `is_break` says for each row but the last whether a new group begins after it."""
+    """Return the first row of each group. `is_break` says for each row but the last whether a group begins after it."""
     is_first = np.append(True, is_break)
     is_first[firsts] = True
     return np.flatnonzero(is_first)

@@ -1,8 +1,16 @@
-"""Computes a time-weighted aggregate for many series at once. It keeps a few numbers for each cell, and no points.
+"""Computes a time-weighted aggregate for many series at once, without keeping their points.
+
+In a time-weighted aggregate, each value is *held* until the next point, but for at most `max_gap`. A *step* leads from
+one point to the next. Its *amount* is the value multiplied by the time for which it is held, or the rise if the series
+is a counter. The difficulty is that steps cross the borders of windows, and that windows may overlap. So time is
+divided into *cells*, the intervals between all borders (see `cells.py`). For each series and cell, only the first
+point, the last point and two sums are kept.
 
 The steps between the points of one cell are added up while the points are read. The steps across the edges of cells
-follow at the end, from the first and the last point of each cell. So a value is split exactly at the borders of
-windows, and the results of adjacent windows add up.
+follow at the end, from the first and the last point of each cell. So a step is split exactly at the borders of windows,
+and the results of adjacent windows add up. For example, a value of 5 that is held from time 8 to time 14 adds 10 to a
+cell that ends at 10, and 20 to the next cell. The rise of a counter is not split: it belongs to the cell of the later
+reading.
 """
 
 from collections.abc import Callable, Iterator
@@ -27,15 +35,15 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 BEFORE, AFTER = 0, -1
-"""The columns of the points next to the range. The cells lie between them."""
+"""The table columns for the points just before and just after the range. The cells lie between these columns."""
 
 _ANY_GAP = 2**64 - 1
 _NOTABLE_TAIL = 0.1
-"""In a range without an end, the time after the last point deserves a warning if it has more than this share."""
+"""The share of the held time after the last point above which a range without an end causes a warning."""
 
 
 class PointRefused(Exception):
-    """The series in a row of the table has a point that the function cannot take. The text says why."""
+    """A series has a point that the function cannot accept. `row` is its row in the table, and the message says why."""
 
     def __init__(self, row: int, reason: str) -> None:
         super().__init__(reason)
@@ -43,7 +51,10 @@ class PointRefused(Exception):
 
 
 class _Points(NamedTuple):
-    """A table of points, with a row for each series, or some of them. Where `exists` is false, nothing else counts."""
+    """A table of points with a row for each series, or a selection from such a table.
+
+    Where `exists` is false, the other fields have no meaning.
+    """
 
     exists: Mask
     times: Times
@@ -70,13 +81,14 @@ class _Points(NamedTuple):
 
 
 _RowsOf = Callable[[Positions], Positions]
-"""Gives the rows of some points or steps. Few are ever needed, so no array has the row of each."""
+"""A function that returns the table rows of some points or steps. Few are ever needed, so no array holds them all."""
 
 
 class HeldValues:
-    """One formula for some series, each with a row. The points of a series must be added in order of time.
+    """The running state of one time-weighted formula for several series, with a table row for each series.
 
-    `rise_gap` is the longest gap that a counter without 'max_gap' bridges. None stands for any.
+    The points of a series must be added in order of time. `rise_gap` is the longest gap that a counter without
+    'max_gap' bridges, or None for no limit.
     """
 
     def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None) -> None:
@@ -91,19 +103,22 @@ class HeldValues:
         shape = series, cells.count + 2
         self._first, self._last = _Points.blank(shape, self._dtype), _Points.blank(shape, self._dtype)
         self._amounts, self._held = np.zeros(shape), np.zeros(shape)
-        """The sums of the steps within each cell: of value times time, or of the rises; and of the time."""
+        """The sums of the steps within each cell.
+
+        `_amounts` sums value times duration, or the rises of a counter, and `_held` sums the durations.
+        """
         self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
-        """The first and the last time of each row."""
+        """The first and the last timestamp that each assumption affects, for each row."""
 
     @property
     def has_points(self) -> Mask:
-        """True for the rows with a point in the cells."""
+        """Return a mask of the rows that have a point in the cells."""
         has_any: Mask = np.logical_or.reduce(self._first.exists[:, 1:-1], axis=1)
         return has_any
 
     @property
     def previous_times(self) -> tuple[Mask, Times]:
-        """For each row: whether it has a point before the range, and the time of that point."""
+        """Return for each row whether it has a point before the range, and the timestamp of that point."""
         return self._last.exists[:, BEFORE], self._last.times[:, BEFORE]
 
     def without_previous(self, rows: Positions) -> Positions:
@@ -123,7 +138,8 @@ class HeldValues:
     def add_neighbours(self, side: int, rows: Positions, times: Times, values: Values) -> None:
         """Add the last point `BEFORE` the range, or the first one `AFTER` it, for some series.
 
-        A row may have several points in order of time. The last one counts that the function does not skip.
+        A row may be given several points in order of time. Of these, the last one that the function does not skip is
+        used.
         """
         if not len(rows):
             return
@@ -134,7 +150,7 @@ class HeldValues:
             table.put((rows[kept], side), points.take(kept))
 
     def results(self, *, has_end: bool) -> list[Column]:
-        """A column for each series, with a row for each window. A range without an end has one window."""
+        """Return a column for each series, with a row for each window. A range without an end has one window."""
         with np.errstate(over="ignore", invalid="ignore"):
             amounts, held = map(self._cells.by_window, self._of_cells())
             valid = held > 0
@@ -150,7 +166,7 @@ class HeldValues:
         return list(map(Column, amounts, [None] * len(amounts) if valid.all() else valid))
 
     def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
-        """What the `results` rest on: each assumption with its row, its first time and its last time."""
+        """Yield the assumptions behind the `results`, each with its row, its first timestamp and its last timestamp."""
         for assumption, (firsts, lasts) in self._assumed.items():
             for row in np.flatnonzero(firsts <= lasts).tolist():
                 yield assumption, row, int(firsts[row]), int(lasts[row])
@@ -158,7 +174,7 @@ class HeldValues:
     # ---- values
 
     def _points(self, times: Times, values: Values, rows_of: _RowsOf) -> _Points:
-        """The points with the numbers that they stand for."""
+        """Convert stored points to the numbers that are aggregated, by applying the formula's argument and state."""
         formula = self.formula
         exists = has_value = np.ones(len(times), np.bool_)
         if formula.argument != SERIES:
@@ -196,7 +212,10 @@ class HeldValues:
         np.maximum.at(lasts, rows[counts], times[counts])
 
     def _note_long_tails(self, held: Amounts) -> None:
-        """A sensor that still reports has a short tail, and needs no warning."""
+        """Record `OPEN_END` for each series whose last point lies long before the end of the range.
+
+        A sensor that still reports has a short tail, and needs no warning.
+        """
         (rows,) = self._last.has_value[:, -2].nonzero()
         times = self._last.times[rows, -2]
         tails = Steps.between(times, self._cells.edges[-1:], self.max_gap)
@@ -222,7 +241,7 @@ class HeldValues:
         self._last.put(at, points.take(runs.lasts))
 
     def _of_steps(self, earlier: _Points, later: _Points, steps: Steps, rows_of: _RowsOf) -> Amounts:
-        """The amount of each whole step from one point to the next."""
+        """Return the amount of each whole step from one point to the next."""
         if self.is_counter:
             return self._rises(earlier, later, rows_of)
         values = earlier.values
@@ -244,7 +263,10 @@ class HeldValues:
         return steps.rises
 
     def _begin_runs(self, at: tuple[Positions, Positions], points: _Points) -> None:
-        """Take the first points of new runs. If a cell has points already, one more step leads from these."""
+        """Record the first points of new runs.
+
+        If a cell already has points, add the step from its last point instead.
+        """
         is_known = self._first.exists[at]
         known, new = (at[0][is_known], at[1][is_known]), (at[0][~is_known], at[1][~is_known])
         if is_known.any():
@@ -257,7 +279,7 @@ class HeldValues:
     # ---- steps across edges
 
     def _of_cells(self) -> tuple[Amounts, Amounts]:
-        """The amount and the time of each cell, with the parts before its first point and after its last one."""
+        """Return each cell's amount and held time, including the time before its first and after its last point."""
         exists, edges, cells = self._first.exists, self._cells.edges, slice(1, -1)
         places = np.arange(exists.shape[1])
         first, last = self._first.columns(cells), self._last.columns(cells)
@@ -273,7 +295,7 @@ class HeldValues:
         return head + self._amounts[:, cells] + tail, head_time + self._held[:, cells] + tail_time
 
     def _of_parts(self, point: _Points, following: _Points, start: Times, end: Times) -> tuple[Amounts, Amounts]:
-        """The amount and the time of the steps after some points, as far as they lie between two times."""
+        """Return the amount and the held time of the step after each `point`, clipped to `start` and `end`."""
         limit = np.uint64(self.max_gap)
         since, until = (np.minimum(time_between(point.times, time), limit) for time in (start, end))
         held = np.where(point.has_value, until - since, 0).astype(np.float64)

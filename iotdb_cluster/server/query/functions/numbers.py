@@ -1,4 +1,4 @@
-"""Arithmetic for arrays of any type that keeps all digits of large integers."""
+"""Arithmetic on arrays of any type, which keeps all digits of large integers."""
 
 import numpy as np
 from numpy.typing import NDArray
@@ -7,18 +7,18 @@ from iotdb_cluster.storage.columns.values import Values
 
 
 def is_nan(values: Values) -> NDArray[np.bool_]:
-    """As `np.isnan`, but for values of any type."""
+    """Return a mask of the NaN values, like `np.isnan`, but for arrays of any type."""
     return np.isnan(values) if values.dtype.kind == "f" else np.zeros(len(values), np.bool_)
 
 
 def differ(some: Values, others: Values) -> NDArray[np.bool_]:
-    """True where values are not the same. For runs and groups of values, all NaN are the same."""
+    """Return a mask of the positions at which two arrays differ. All NaN count as equal, as runs and groups require."""
     found: NDArray[np.bool_] = (some != others) & ~(is_nan(some) & is_nan(others))
     return found
 
 
 def subtract(some: Values, others: Values) -> NDArray[np.float64]:
-    """`some - others` as DOUBLE. Integers are subtracted first, because DOUBLE cannot tell large ones apart."""
+    """Return `some - others` as DOUBLE. Integers are subtracted first, because DOUBLE cannot tell large ones apart."""
     if some.dtype != np.int64 or others.dtype != np.int64:
         with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
             return some.astype(np.float64) - others.astype(np.float64)
@@ -27,6 +27,9 @@ def subtract(some: Values, others: Values) -> NDArray[np.float64]:
 
 
 def distances(some: Values, others: Values) -> NDArray[np.uint64]:
-    """How far integers of 64 bits are apart. Their difference may overflow, but read as u64 it is correct."""
+    """Return the absolute differences of 64-bit integers.
+
+    A difference may overflow, but is correct when read as u64.
+    """
     found: NDArray[np.uint64] = (np.maximum(some, others) - np.minimum(some, others)).view(np.uint64)
     return found

@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class ExpressionRefused(RequestError):
-    """An invalid expression."""
+    """The error for an expression that is invalid or cannot be computed."""
 
     code = StatusCode.SQL_PARSE_ERROR
 
@@ -24,7 +24,11 @@ def check_options(call: Call, known: Sequence[str]) -> None:
 
 
 def option(call: Call, name: str, read: Callable[[str], T], what: str, default: T | None = None) -> T:
-    """The value of an option. `read` raises `ValueError` unless it is `what`. Without a default, it must be given."""
+    """Return the value of an option, parsed by `read`.
+
+    `read` raises `ValueError` for a bad value, and `what` describes a good one for the error message. An option without
+    a default is required.
+    """
     text = next((value for key, value in call.options if key.lower() == name.lower()), None)
     if text is None and default is not None:
         return default
@@ -37,7 +41,7 @@ def option(call: Call, name: str, read: Callable[[str], T], what: str, default: 
 
 
 def integer(call: Call, name: str, least: int, greatest: int = 2**63 - 1, default: int | None = None) -> int:
-    """An option that is a whole number within limits."""
+    """Return the value of an option that must be a whole number from `least` to `greatest`."""
 
     def read(text: str) -> int:
         if not least <= int(text) <= greatest:
@@ -49,11 +53,11 @@ def integer(call: Call, name: str, least: int, greatest: int = 2**63 - 1, defaul
 
 
 def choice(call: Call, name: str, choices: Sequence[str], default: str | None = None) -> str:
-    """An option that is one of some words, in any case."""
+    """Return the value of an option that must be one of `choices`, in upper or lower case."""
     lowered = [each.lower() for each in choices]
     return option(call, name, lambda text: choices[lowered.index(text.lower())], " or ".join(choices), default)
 
 
 def flag(call: Call, name: str, *, default: bool = False) -> bool:
-    """An option that is true or false."""
+    """Return the value of an option that must be true or false."""
     return choice(call, name, ("true", "false"), str(default).lower()) == "true"

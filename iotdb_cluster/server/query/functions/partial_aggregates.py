@@ -40,7 +40,10 @@ class Function(StrEnum):
 
 @cache
 def result_type(function: Function, data_type: DataType) -> DataType:
-    """The type of a function's result. Raises 401 if the function needs numbers and the series has other values."""
+    """Return the type of a function's result.
+
+    Raises 401 if the function needs numbers and the series has other values.
+    """
     match function:
         case Function.COUNT | Function.MIN_TIME | Function.MAX_TIME:
             return DataType.INT64
@@ -66,7 +69,7 @@ _PARTIALS_OF = {
 
 
 def partials_of(functions: frozenset[Function]) -> tuple[str, ...]:
-    """The partial aggregates that some functions need, in a fixed order."""
+    """Return the partial aggregates that some functions need, in a fixed order."""
     wanted = {name for function in functions for name in _PARTIALS_OF.get(function, ())}
     return tuple([name for name in PARTIALS if name in wanted])
 
@@ -90,7 +93,11 @@ class PartialAggregates:
         series: int = 1,
         count_strings: Callable[[int], None] | None = None,
     ) -> None:
-        """`count_strings` learns by how many bytes the strings of the results grow. It may raise to give them up."""
+        """Create empty aggregates.
+
+        `count_strings` is told by how many bytes the strings of the results grow, and may raise to abandon the
+        computation.
+        """
         self._count_strings = count_strings if data_type is DataType.TEXT else None
         cells = series * grid.count
         self.data_type = data_type
@@ -158,7 +165,7 @@ class PartialAggregates:
                     known[at] = np.where(seen, choose(old, new), new)
 
     def results(self, function: Function, *, empty_sum_is_zero: bool) -> Sequence[Column]:
-        """The results of a function for all windows, with a column for each series.
+        """Return the results of a function for all windows, with a column for each series.
 
         Counts without points are 0. `empty_sum_is_zero` decides between 0 and null for sums.
         """
@@ -171,7 +178,7 @@ class PartialAggregates:
         return known
 
     def may_round(self, function: Function, number: int) -> bool:
-        """True if SUM or AVG of a series of integers may have lost digits. Call it after the last merge.
+        """Tell whether SUM or AVG of a series of integers may have lost digits. Call this after the last merge.
 
         Values beyond 2^53 show in the partials `least` and `greatest`, which INT32 does not need.
         """
@@ -204,14 +211,14 @@ class PartialAggregates:
 
 @value
 class SeriesAggregates:
-    """The partial aggregates of one series in the arrays of several ones."""
+    """A reference to one series within a `PartialAggregates` that may hold several series."""
 
     together: PartialAggregates
     number: int = 0
 
     @property
     def alone(self) -> PartialAggregates:
-        """The partial aggregates of this series only. They share the arrays."""
+        """Return the partial aggregates of this series only, as views of the shared arrays."""
         every, grid = self.together, self.together.grid
         if len(every.count) == grid.count:
             return every
@@ -222,12 +229,12 @@ class SeriesAggregates:
         return found
 
     def result(self, function: Function, empty_sum_is_zero: bool = False) -> Column:
-        """The column of this series among `PartialAggregates.results`."""
+        """Return the column of this series among `PartialAggregates.results`."""
         return self.together.results(function, empty_sum_is_zero=empty_sum_is_zero)[self.number]
 
 
 def merged(parts: Sequence[SeriesAggregates]) -> SeriesAggregates:
-    """The partial aggregates of several series, as if their points were those of one."""
+    """Merge the partial aggregates of several series, as if all their points belonged to one series."""
     if len(parts) == 1:
         return parts[0]
     first = parts[0].together

@@ -1,4 +1,4 @@
-"""Finds values in runs, such as the points of each window."""
+"""Finds values in runs, which are ranges of consecutive array positions, such as the points of each window."""
 
 from collections.abc import Iterator
 
@@ -10,11 +10,15 @@ from iotdb_cluster.storage.columns.runs import Positions, Runs
 from iotdb_cluster.storage.columns.values import Values
 
 _GATHERED_VALUES = 1 << 20
-"""About so many values of runs are copied at once. A value is in many runs if they overlap."""
+"""The approximate number of values that are copied at once. If runs overlap, a value is copied for each of them."""
 
 
 def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
-    """Some runs at a time: their numbers, the positions of their values, the runs among these, and their lengths."""
+    """Yield runs in batches of limited size.
+
+    Each batch has the numbers of its runs, the positions of their values, the runs within these positions, and their
+    lengths.
+    """
     counts = ends - begins
     if len(counts) == 1:
         yield np.zeros(1, np.int64), np.arange(begins[0], ends[0]), Runs(begins - begins, counts), counts
@@ -28,7 +32,7 @@ def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Po
 
 
 def best_places(partial: str, values: Values, begins: Positions, ends: Positions) -> Positions:
-    """The first position of the `least` or a greatest value in each run."""
+    """Return the first position of the least or greatest value in each run, as `partial` says."""
     found = np.empty(len(begins), np.int64)
     for some, places, runs, counts in gathered(begins, ends):
         own = values[places]
@@ -38,7 +42,10 @@ def best_places(partial: str, values: Values, begins: Positions, ends: Positions
 
 
 def farthest(least: Values, greatest: Values) -> Values:
-    """EXTREME: the value with the greater absolute value. If both are equal, the positive one. NaN is the greatest."""
+    """Compute EXTREME: return whichever of `least` and `greatest` has the greater absolute value.
+
+    A tie goes to the positive value, and NaN counts as the greatest.
+    """
     # `abs` of the smallest integer would overflow. The sum only matters if the signs differ, and then it does not.
     # The sum of both infinities is NaN.
     with np.errstate(over="ignore", invalid="ignore"):

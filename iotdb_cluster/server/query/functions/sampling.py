@@ -18,7 +18,7 @@ M4_OPTIONS = ("windowSize", "timeInterval", "slidingStep", "displayWindowBegin",
 
 
 def m4(call: Call, points: Series) -> Results:
-    """The first, the last, the least and the greatest point of each window. They draw the same line as all points."""
+    """Select the first, last, least and greatest point of each window. These draw the same line as all points."""
     is_by_size = bool(call.option("windowSize"))
     if is_by_size == bool(call.option("timeInterval")):
         raise ExpressionRefused(f"{call.written} needs either 'windowSize' (points) or 'timeInterval'")
@@ -42,7 +42,7 @@ def m4(call: Call, points: Series) -> Results:
 
 
 def bucket_m4(call: Call, points: Series) -> Results:
-    """The first and the last point of each bucket, and the least and the greatest one between them."""
+    """Select the first and the last point of each bucket, and the least and the greatest point between them."""
     begins, ends = _buckets(call, points, 4)
     has_inner = ends - begins > 2
     inner = points.values, begins[has_inner] + 1, ends[has_inner] - 1
@@ -52,17 +52,17 @@ def bucket_m4(call: Call, points: Series) -> Results:
 
 
 def bucket_random(call: Call, points: Series) -> Results:
-    """Any point of each bucket. The same points give the same sample, so that a chart does not flicker."""
+    """Select a random point of each bucket. The same points give the same sample, so that a chart does not flicker."""
     return _at(points, np.random.default_rng(0).integers(*_buckets(call, points, 1)))
 
 
 def aggregate_of_buckets(call: Call) -> str:
-    """The aggregate that `equal_size_bucket_agg_sample` computes."""
+    """Return the name of the aggregate that a call of `equal_size_bucket_agg_sample` computes."""
     return choice(call, "type", ("avg", "max", "min", "sum", "extreme", "variance"), "avg")
 
 
 def bucket_aggregate(call: Call, points: Series) -> Results:
-    """An aggregate of each bucket, at its first point."""
+    """Compute an aggregate of each bucket, and place it at the bucket's first point."""
     name, (begins, ends), values = aggregate_of_buckets(call), _buckets(call, points, 1), points.values
     if not len(begins):
         return begins, values
@@ -85,7 +85,7 @@ def bucket_aggregate(call: Call, points: Series) -> Results:
 
 
 def bucket_outliers(call: Call, points: Series) -> Results:
-    """The `number` points of each bucket that stand out most."""
+    """Select the `number` points of each bucket that stand out most."""
     number = integer(call, "number", 1, 2**31 - 1, default=3)
     method = choice(call, "type", ("avg", "stendis", "cos", "prenextdis"), "avg")
     begins, ends = _buckets(call, points, number)
@@ -103,7 +103,7 @@ def bucket_outliers(call: Call, points: Series) -> Results:
 
 
 def _scores(method: str, points: Series, begins: Positions, ends: Positions) -> Values:
-    """How much each point stands out in its bucket."""
+    """Return a score for how much each point stands out in its bucket."""
     times, values = points.times, points.values
     if method == "avg":
         return np.abs(_deviations(values, begins, ends))
@@ -120,7 +120,7 @@ def _scores(method: str, points: Series, begins: Positions, ends: Positions) -> 
 
 
 def _deviations(values: Values, begins: Positions, ends: Positions) -> Values:
-    """How far each value is above the mean of its bucket."""
+    """Return how far each value is above the mean of its bucket."""
     counts = ends - begins
     relative = subtract(values, values[begins].repeat(counts))
     with np.errstate(invalid="ignore"):
@@ -129,7 +129,10 @@ def _deviations(values: Values, begins: Positions, ends: Positions) -> Values:
 
 
 def _buckets(call: Call, points: Series, sampled: int) -> tuple[Positions, Positions]:
-    """Where buckets begin and end, so that `sampled` points of each are the wanted proportion of all."""
+    """Return where buckets begin and end.
+
+    Their size is chosen so that `sampled` points of each bucket make up the wanted proportion of all points.
+    """
 
     def size_of(text: str) -> int:
         if not 0 < float(text) <= 1:

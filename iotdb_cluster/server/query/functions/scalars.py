@@ -29,7 +29,7 @@ DOUBLE, BOOLEAN, INT32, INT64, TEXT = (
 
 @dataclass(frozen=True, slots=True)
 class Scalar:
-    """A function: the types that its first argument may have, the type of its result, and its implementation.
+    """The definition of a scalar function: the allowed types of its first argument, its result type, and its code.
 
     `least` and `most` limit the number of arguments. `gives` is a type, or computes it from the first argument's type.
     """
@@ -41,18 +41,18 @@ class Scalar:
     most: int = 1
     is_whole: bool = False
     constants: frozenset[Any] | None = None
-    """All arguments but the first one must be constants of these types."""
+    """If set, all arguments but the first one must be constants of these types."""
     options: tuple[str, ...] = ()
-    """The names of its options. `*` stands for any characters."""
+    """The names of the function's options. `*` stands for any characters."""
 
 
 def as_double(array: Array) -> Array:
-    """Numbers as DOUBLE."""
+    """Convert numbers to DOUBLE."""
     return pc.cast(array, pa.float64(), safe=False)
 
 
 def as_text(array: Array) -> Array:
-    """Texts for Arrow's text functions. Bytes that are not valid UTF-8 are not refused."""
+    """Convert values to strings for Arrow's string functions. Bytes that are not valid UTF-8 are not refused."""
     return pc.cast(array, pa.string(), safe=False)
 
 
@@ -74,12 +74,12 @@ def _constant(value: float) -> Scalar:
 
 
 def _to_integer(function: Callable[[Array], Array]) -> Scalar:
-    """Integers stay what they are, because DOUBLE would round large ones."""
+    """Wrap a rounding function so that integers pass unchanged, because DOUBLE would round large ones."""
     return Scalar(lambda call, array: array if pa.types.is_integer(array.type) else function(as_double(array)))
 
 
 def signed(call: Call, array: Array) -> Array:
-    """`abs` and the minus sign. The least integer of a type has no opposite."""
+    """Compute `abs` or the unary minus. Raises for the least integer of a type, which has no opposite."""
     try:
         return pc.abs_checked(array) if call.name == "abs" else pc.negate_checked(array)
     except pa.ArrowInvalid:
@@ -87,7 +87,7 @@ def signed(call: Call, array: Array) -> Array:
 
 
 def _clipped(call: Call, constant: Array, limit: int) -> int:
-    """A constant as a whole number from `-limit` to `limit`."""
+    """Return a constant as a whole number, clipped to the range from `-limit` to `limit`."""
     if math.isnan(constant.as_py()):
         raise ExpressionRefused(f"{call.written} needs a number, not NaN")
     return int(max(-limit, min(limit, constant.as_py())))
@@ -128,7 +128,7 @@ def _replace(call: Call, array: Array, old: Array, new: Array) -> Array:
 
 
 def _concat(call: Call, *arrays: Array) -> Array:
-    """Null counts as an empty string."""
+    """Concatenate the arguments and the `target` options. Null counts as an empty string."""
     texts = [pa.scalar(value) for key, value in call.options if key.lower().startswith("target")]
     series = [as_text(array) for array in arrays]
     in_order = [*texts, *series] if flag(call, "series_behind") else [*series, *texts]
@@ -136,7 +136,10 @@ def _concat(call: Call, *arrays: Array) -> Array:
 
 
 def _each_text(function: Callable[..., Any], gives: DataType, *arrays: Array) -> Array:
-    """A function of Python for each row without null. Arrow counts bytes, and lacks the rules of case for `ß`."""
+    """Apply a Python function to the strings of each row that has no null.
+
+    Arrow's own functions do not fit, because they count bytes and lack the case rules for `ß`.
+    """
     count = len(arrays[0])
     cells = [
         [each.as_py()] * count if isinstance(each, pa.Scalar) else each.to_pylist() for each in map(_bytes, arrays)
@@ -165,7 +168,7 @@ def _with_case(call: Call, array: Array) -> Array:
 
 
 def _compared(one: str, other: str) -> int:
-    """As in Java: the difference of the first characters that differ, or else that of the lengths."""
+    """Compare strings as Java does: return the difference of the first unequal characters, or else of the lengths."""
     return next((ord(a) - ord(b) for a, b in zip(one, other, strict=False) if a != b), len(one) - len(other))
 
 
@@ -175,7 +178,7 @@ def _locate(call: Call, array: Array) -> Array:
 
 
 def _matches(function: Callable[[Array, str], Array], name: str, form: str = "{}") -> Scalar:
-    """A test of texts with the string of an option."""
+    """Build a scalar function that tests each string against the value of the option `name`."""
 
     def run(call: Call, array: Array) -> Array:
         return function(as_text(array), form.format(_text_option(call, name)))

@@ -18,23 +18,23 @@ Results = tuple[Values, Values]
 
 @dataclass(frozen=True, slots=True)
 class Series(Points):
-    """The points of a column, and the rule for NaN among them."""
+    """The points of a column, together with the rule for how NaN compares."""
 
     nan_is_greatest: bool
 
 
 def _after_first(points: Points) -> Values:
-    """All positions but the first, which has no previous point."""
+    """Return all positions except the first one, which has no previous point."""
     return np.arange(1, max(1, len(points)))
 
 
 def steps_between(call: Call, points: Series) -> Results:
-    """The change since the previous value, as DOUBLE."""
+    """Compute the change since the previous value, as DOUBLE."""
     return _after_first(points), subtract(points.values[1:], points.values[:-1])
 
 
 def difference(call: Call, points: Series) -> Results:
-    """The change since the previous point, of its value or its time."""
+    """Compute the change of the value or of the timestamp since the previous point."""
     source = points.times if call.name == "time_difference" else points.values
     with np.errstate(over="ignore", invalid="ignore"):
         changes, exact = np.diff(source), subtract(source[1:], source[:-1])
@@ -46,13 +46,13 @@ def difference(call: Call, points: Series) -> Results:
 
 
 def check_overflow(call: Call, results: Values, near: Values) -> None:
-    """Refuse integers that have wrapped around. `near` are the same results as DOUBLE."""
+    """Refuse integer results that have wrapped around. `near` has the same results, computed as DOUBLE."""
     if results.dtype.kind == "i" and (np.abs(near - results) > np.iinfo(results.dtype).max).any():
         raise overflow(call, results.dtype.itemsize * 8)
 
 
 def overflow(call: Call, bits: int) -> ExpressionRefused:
-    """The error for an integer result that its type cannot hold."""
+    """Build the error for an integer result that its type cannot hold."""
     wider = "INT64" if bits < 64 else "DOUBLE"
     return ExpressionRefused(
         f"{text_of(call)[:200]}: a result does not fit in INT{bits}. Write CAST(... AS {wider}) around the argument"
@@ -60,19 +60,19 @@ def overflow(call: Call, bits: int) -> ExpressionRefused:
 
 
 def derivative(call: Call, points: Series) -> Results:
-    """The change since the previous value, divided by the time between them."""
+    """Compute the change since the previous value, divided by the time between them."""
     rates = subtract(points.values[1:], points.values[:-1]) / distances(points.times[1:], points.times[:-1])
     return _after_first(points), np.abs(rates) if call.name.startswith("non_negative") else rates
 
 
 def change_points(call: Call, points: Series) -> Results:
-    """The first value, and all values that differ from the previous one."""
+    """Select the first value, and all values that differ from the previous one."""
     changed = np.flatnonzero(np.append(True, differ(points.values[1:], points.values[:-1]))[: len(points)])
     return changed, points.values[changed]
 
 
 def top_or_bottom(call: Call, points: Series) -> Results:
-    """The `k` greatest or smallest values, in order of time. Of equal values, the earlier ones count."""
+    """Select the `k` greatest or smallest values, in order of time. Among equal values, the earlier ones win."""
     count, values = integer(call, "k", 1, 1000), points.values
     is_number = ~is_nan(values)
     skips_nan = not points.nan_is_greatest and not is_number.all() and is_number.any()
@@ -83,7 +83,10 @@ def top_or_bottom(call: Call, points: Series) -> Results:
 
 
 def _first_ranks(values: Values, count: int, *, is_top: bool) -> Values:
-    """The ascending positions of the greatest or smallest values. It needs no sort. NaN is the greatest value."""
+    """Return the ascending positions of the `count` greatest or smallest values, without a sort.
+
+    NaN is the greatest.
+    """
     if len(values) <= count:
         return np.arange(len(values))
     rank = len(values) - count if is_top else count - 1
@@ -99,7 +102,7 @@ def _first_ranks(values: Values, count: int, *, is_top: bool) -> Values:
 
 
 def runs_of_zeros(call: Call, points: Series) -> Results:
-    """The number of rows or the duration of each run of zeros, or of other values, at its first row."""
+    """Compute the row count or the duration of each run of zeros, or of non-zero values, at the run's first row."""
     is_zero = points.values == 0
     inside = ~is_zero if call.name.startswith("non_") else is_zero
     edges = np.diff(np.concatenate(([0], inside.astype(np.int8), [0])))

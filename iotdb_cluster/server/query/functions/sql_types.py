@@ -11,7 +11,7 @@ from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 
 SqlType = DataType | LogicalType
-"""A type as current clients know it."""
+"""The type of an expression as current clients know it: a stored type or a logical one."""
 
 NUMBERS: frozenset[SqlType] = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
 BOOLEANS: frozenset[SqlType] = frozenset({DataType.BOOLEAN})
@@ -23,7 +23,7 @@ _OF_CONSTANTS: dict[type, SqlType] = {
 
 ARITHMETIC = frozenset({"+", "-", "*", "/", "%"})
 _OF_NUMBERS = frozenset({"diff", "round"})
-"""Functions that Apache IoTDB refuses in words of their own."""
+"""The numeric functions for which Apache IoTDB has a special error message about wrong argument types."""
 
 
 @value
@@ -34,18 +34,18 @@ class TypedConstant(Constant):
 
 
 def stored_as(kind: SqlType) -> DataType:
-    """The type in which values of this kind are stored."""
+    """Return the type in which values of this kind are stored."""
     return kind.stored_as if isinstance(kind, LogicalType) else kind
 
 
 def stored_type(expression: Expression, known: Mapping[Expression, SqlType]) -> DataType:
-    """The type in which values of an expression are stored. TEXT for an expression that is always null."""
+    """Return the type in which values of an expression are stored, or TEXT if the expression is always null."""
     kind = kind_of(expression, known)
     return DataType.TEXT if kind is None else stored_as(kind)
 
 
 def kind_of(expression: Expression, known: Mapping[Expression, SqlType]) -> SqlType | None:
-    """The type of an expression over columns whose types are known. None if it is always null."""
+    """Return the type of an expression, given the types of its columns, or None if it is always null."""
     if expression in known:
         return known[expression]
     match expression:
@@ -117,14 +117,14 @@ def _check(call: Call, kinds: Sequence[SqlType | None], expected: frozenset[SqlT
 
 
 def _check_castable(call: Call, kinds: Sequence[SqlType | None]) -> None:
-    """A text can only be compared with texts."""
+    """Refuse an IN or BETWEEN that compares a number or a boolean with a string."""
     if kinds[0] in NUMBERS | BOOLEANS and DataType.TEXT in kinds[1:] and call.arguments[0] != Time():
         text = text_of(call.arguments[kinds.index(DataType.TEXT)])
         raise ExpressionRefused(f"{text} cannot be cast to [{kinds[0].name}]", code=StatusCode.EXECUTE_STATEMENT_ERROR)
 
 
 def _check_comparable(call: Call, kinds: Sequence[SqlType | None]) -> None:
-    """Only values of one family can be compared: texts, booleans, blobs, dates, or numbers and times."""
+    """Refuse to compare values of different families: strings, booleans, blobs, dates, or numbers and timestamps."""
     if LogicalType.DATE in kinds:
         # A date without quotes is a time, which is a much larger number than the one that stores a date.
         _check(call, kinds, frozenset({LogicalType.DATE}), " Write a date in quotes: '2024-01-31'")
