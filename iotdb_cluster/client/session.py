@@ -538,14 +538,20 @@ class Session:
             result = self._result(sql, fetch_size, ask, repeatable=repeatable)
         except StatusError as error:
             if self._is_for_users and _NO_MATCH in error.message:
-                from iotdb_cluster.client.statement_trees import selected_paths
-
-                error.message = "\n".join([error.message, *self._suggestions(selected_paths(sql, self.dialect))])
-                error.args = (error.message,)
+                self._add_suggestions(error, sql)
             raise
         if self._is_for_users and self._unmatched:
             self._warn_of_unmatched(result)
         return result
+
+    def _add_suggestions(self, refusal: StatusError, sql: str) -> None:
+        """Append similar names to the refusal of a path without a match, unless there are none."""
+        from iotdb_cluster.client.statement_trees import selected_paths
+        from iotdb_cluster.client.suggestions import NO_SERIES
+
+        hints = self._suggestions(selected_paths(sql, self.dialect))
+        refusal.message = "\n".join([refusal.message, *(hint for hint in hints if not hint.endswith(f"{NO_SERIES}."))])
+        refusal.args = (refusal.message,)
 
     def _warn_of_unmatched(self, result: Result) -> None:
         suggestions = self._suggestions(self._unmatched)

@@ -11,6 +11,7 @@ from iotdb_cluster.types.patterns import ANY_NODES
 
 MOST_CHECKED = 10
 """The most paths of a statement to look up. Each one costs a query."""
+NO_SERIES = "matches no series"
 
 
 class NameLookup:
@@ -32,7 +33,7 @@ class NameLookup:
         below = f".{suffix}" if suffix else ""
         if self._count(prefix + below):
             return None
-        problem = f"{self.text(prefix + below)} matches no series"
+        problem = f"{self.text(prefix + below)} {NO_SERIES}"
         wider = f"{prefix.removesuffix('.*')}.{ANY_NODES}"
         if ANY_NODES not in prefix and self._count(wider + below):
             return f"{problem}; try {self.text(wider)}, which includes all levels below."
