@@ -1,4 +1,4 @@
-"""The times of changed points that continuous queries and pipes still have to look at."""
+"""The time ranges of changed points that continuous queries and pipes still have to process."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -7,7 +7,9 @@ from iotdb_cluster.types.spans import MarkedSpan, joined, subtracted
 
 
 class Backlog(NamedTuple):
-    """A worker handles `taken`, while new changes go to `waiting`. So a change during the work is never lost.
+    """The changed time ranges of a database that are not processed yet.
+
+    A worker handles `taken`, while new changes go to `waiting`. So a change during the work is never lost.
 
     `round` counts the worker's steps. A step that names an earlier round has no effect.
     """
@@ -20,7 +22,7 @@ class Backlog(NamedTuple):
         return self._replace(waiting=joined([*self.waiting, *spans]))
 
     def with_taken(self, spans: Iterable[MarkedSpan]) -> "Backlog":
-        """More work, which the worker itself has found."""
+        """Return the backlog with additional taken spans, which the worker itself has found."""
         return self._replace(taken=joined([*self.taken, *spans]))
 
     def blurred(self) -> "Backlog":
@@ -29,11 +31,14 @@ class Backlog(NamedTuple):
         )
 
     def without(self, done: Iterable[MarkedSpan]) -> "Backlog":
-        """For a worker that takes its times in any order."""
+        """Return the backlog without the finished spans, for a worker that processes its spans in any order."""
         return self._replace(taken=joined(subtracted(self.taken, done)))
 
     def after_step(self, until: int, *, takes: bool) -> "Backlog":
-        """The taken times before `until` are done. With `takes`, the waiting ones are next."""
+        """Return the backlog of the next round, in which the taken times before `until` are done.
+
+        With `takes`, the waiting spans become taken.
+        """
         left = [span._replace(first=max(span.first, until)) for span in self.taken if span.last >= until]
         if takes:
             return Backlog(self.round + 1, joined([*left, *self.waiting]))

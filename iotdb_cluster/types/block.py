@@ -12,7 +12,7 @@ from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 Packed = bytes | memoryview
-"""Values without gaps. A view shares the received bytes."""
+"""An array of values as contiguous bytes. A view shares the memory of the received message."""
 
 ColumnHead = tuple[str, DataType | None, Properties]
 """The name, type and properties of a column."""
@@ -89,7 +89,7 @@ CellKind = tuple[DataType, Properties]
 """The type of a value, and the properties of the series that it may create."""
 
 PLAIN_KINDS: tuple[CellKind, ...] = tuple([(data_type, ()) for data_type in DataType])
-"""The number of each is that of its type."""
+"""The cell kinds without properties. The number of each kind is that of its type."""
 SPECIAL_KINDS_MAX = 256 - len(PLAIN_KINDS)
 
 
@@ -107,17 +107,20 @@ class CellList:
     ends: Packed
     """An i32 for each row: the end of its values."""
     name_of: Packed
-    """An i32: a position in `names`. They ascend within a row, so no row has a measurement twice."""
+    """An i32 for each value: the position of its measurement in `names`.
+
+    The positions ascend within a row, so no row has a measurement twice.
+    """
     kind_of: Packed
-    """A u8: the number of a kind."""
+    """A u8 for each value: the number of its kind."""
     values: Packed
-    """An i64: an integer, 1 for true, the bits of a FLOAT or DOUBLE, or the size of a text."""
+    """An i64 for each value: an integer, 1 for true, the bits of a FLOAT or DOUBLE, or the size of a text."""
     texts: Packed
     """All texts, in the order of their values."""
 
     @property
     def size_bytes(self) -> int:
-        """About the size in an entry. The names count, because each value may have its own."""
+        """The approximate size in a log entry. The names count, because each value may have its own."""
         arrays = self.ends, self.name_of, self.kind_of, self.values, self.texts
         return sum(map(len, arrays)) + sum(map(len, self.names))
 
@@ -166,7 +169,7 @@ class Block:
 
     @property
     def size_bytes(self) -> int:
-        """About the size in an entry, without the heads of the columns."""
+        """The approximate size in a log entry, without the heads of the columns."""
         return self.value_bytes + len(self.times) + len(self.row_ends) + sum(map(len, self.devices))
 
     @property
@@ -176,7 +179,10 @@ class Block:
 
 
 def must_be_divided() -> BlockMustBeSplit:
-    """The refusal of a list of blocks, or of a block for several databases. Each is written whole or not at all."""
+    """Return the error that refuses a list of blocks, or a block for several databases.
+
+    Each is written whole or not at all.
+    """
     return BlockMustBeSplit(f"{MUST_BE_DIVIDED} by storage groups; it had no effect")
 
 
@@ -197,7 +203,7 @@ def database_runs(
 
 
 def are_inside(devices: tuple[str, ...], database: str) -> bool:
-    """True if all of these sorted devices are the database or lie below it."""
+    """Tell whether all of these sorted devices are the database or lie below it."""
     below = devices[1:] if devices and devices[0] == database else devices
     # If the first and the last sorted text have the same prefix, all texts between them have it, too.
     prefix = database + "."

@@ -9,13 +9,15 @@ BUCKETS = 120
 """The number of buckets. It can be divided evenly among 2 to 6, 8, 10 or 12 data groups."""
 
 AUTO_GROUPS = -1
-"""In place of a number of data groups: the fewest that fill all nodes evenly, whatever nodes come and go."""
+"""A special number of data groups that means: the fewest that fill all nodes evenly, as nodes come and go."""
 
 Buckets = frozenset[int]
 
 BucketSplit = tuple[int, ...]
-"""Assigns each bucket to an output file, by a number. Buckets that go to different groups get different numbers, so
-that a move copies whole files."""
+"""The number of the output file for each bucket.
+
+Buckets that go to different groups get different numbers, so that a move copies whole files.
+"""
 
 
 def bucket_of(device: str) -> int:
@@ -23,7 +25,7 @@ def bucket_of(device: str) -> int:
 
 
 def buckets_of(devices: Sequence[str]) -> bytes:
-    """The bucket of each device, without a Python loop."""
+    """Return the bucket of each device, without a Python loop."""
     encoded = "\n".join(devices).encode(errors="surrogatepass").split(b"\n")
     if len(encoded) != len(devices):
         return bytes(map(bucket_of, devices))  # There are none, or an illegal one has a line feed.
@@ -31,5 +33,5 @@ def buckets_of(devices: Sequence[str]) -> bytes:
 
 
 def is_in(device: str, buckets: Buckets | None) -> bool:
-    """None stands for all buckets."""
+    """Tell whether a device belongs to one of these buckets. None stands for all buckets."""
     return buckets is None or bucket_of(device) in buckets

@@ -14,7 +14,7 @@ REWRITE_ADVICE = (
     "stop the writers of the database, make a backup, and try 'iotdb-cluster restore BACKUP --database PATH --as "
     "NEW_PATH --skip-damaged', which writes new files"
 )
-"""For an invalid file that no replica can replace."""
+"""The advice for an invalid file that no replica can replace."""
 
 
 def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = None, *, uncached: bool = False) -> bytes:
@@ -32,7 +32,7 @@ def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = Non
 
 
 def rescue_advice(data_dir: str) -> str:
-    """For a stopped node that cannot start. Its damaged files may not tell whether it has replicas."""
+    """Return the advice for a node that cannot start. Its damaged files may not tell whether it has replicas."""
     return (
         "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
         f"'iotdb-cluster backup rescued --from-dir {shell_word(data_dir)}', which saves what the other files hold, "
@@ -41,7 +41,7 @@ def rescue_advice(data_dir: str) -> str:
 
 
 def set_aside_advice(data_dir: str) -> str:
-    """For a stopped node whose damaged data file has no replica."""
+    """Return the advice for a stopped node whose damaged data file has no replica."""
     return (
         f"run 'iotdb-cluster check {shell_word(data_dir)} --set-aside'. It keeps the file in another directory, and "
         "says which points the node then lacks"
@@ -49,7 +49,10 @@ def set_aside_advice(data_dir: str) -> str:
 
 
 def advice_after_setting_aside(data_dir: str) -> str:
-    """The results of continuous queries may be the last trace of the lost rows."""
+    """Return the next steps after a damaged file was set aside.
+
+    The results of continuous queries may be the last trace of the lost rows.
+    """
     return (
         "next: start the node. Backups, published days and the centres of pipes keep their copy of these rows. "
         "If a backup has them, 'iotdb-cluster restore BACKUP --merge' adds them. If there is no copy, first run "
@@ -59,7 +62,7 @@ def advice_after_setting_aside(data_dir: str) -> str:
 
 
 def with_advice(damage: Corruption, data_dir: str) -> Corruption:
-    """The damage that has prevented a start, with the command that helps."""
+    """Return the error for damage that has prevented a start, extended by the command that helps."""
     advice = set_aside_advice if damage.path.endswith(DATA_FILE_SUFFIX) else rescue_advice
     return Corruption(damage.path, damage.offset, damage.what, advice(data_dir))
 

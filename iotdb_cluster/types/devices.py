@@ -17,13 +17,13 @@ SCAN_MAX_PARTIALS = 16_384
 """The most partial aggregates in one request."""
 
 SCAN_MAX_LIMIT = 1 << 20
-"""A greater limit has no effect, because the search keeps a time in memory for each of its rows."""
+"""The largest row limit that has an effect, because the search keeps a timestamp in memory for each of its rows."""
 
 LOW_BITS = 32
-"""The exact sum of integers is `(SUM_HIGH << LOW_BITS) + SUM_LOW`."""
+"""The width of the low part of an exact sum of integers, which is `(SUM_HIGH << LOW_BITS) + SUM_LOW`."""
 
 STRONG_READS = "strong_reads"
-"""With this key in the configuration of `openSession`, each login reads strongly, whatever `read_consistency` says."""
+"""The key in the configuration of `openSession` that asks for strong reads, whatever `read_consistency` says."""
 
 
 class RowChoice(IntEnum):
@@ -39,7 +39,9 @@ class RowChoice(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class MeasurementTest:
-    """Holds in a row if the measurement has a value there, and `value op constant` is true.
+    """A test of one measurement in a row.
+
+    It holds if the measurement has a value there, and `value op constant` is true.
 
     Numbers are compared exactly, whatever their types. NaN equals itself and is greater than every number. Strings are
     compared by their bytes. The test never holds for a series whose values cannot be compared with the constant.
@@ -47,18 +49,18 @@ class MeasurementTest:
 
     measurement: str
     op: CompareOp | None = None
-    """With None, any value passes."""
+    """The comparison. With None, any value passes."""
     constant: bool | int | float | bytes = 0
-    """An integer has at most 64 bits."""
+    """The right side of the comparison. An integer has at most 64 bits."""
 
 
 Condition = tuple[tuple[MeasurementTest, ...], ...]
-"""A row passes if at least one test of each inner tuple holds. So this is an AND of ORs."""
+"""A row filter in the form of an AND of ORs. A row passes if at least one test of each inner tuple holds."""
 
 
 @dataclass(frozen=True, slots=True)
 class RowLimit:
-    """Only the newest or the oldest `count` rows of all devices together are needed.
+    """A hint that only the newest or the oldest `count` rows of all devices together are needed.
 
     The scan returns at least these, and all others with the time of one of them. Their order is that of any scan.
     """
@@ -74,14 +76,14 @@ class PartialFunction(IntEnum):
     MIN_TIME = 1
     MAX_TIME = 2
     SUM = 3
-    """A DOUBLE, so it may round integers."""
+    """The sum as a DOUBLE, so it may round integers."""
     SUM_HIGH = 4
     SUM_LOW = 5
     """The two parts of the exact sum of integers: see `LOW_BITS`."""
     LEAST = 6
-    """NaN only if there is no number."""
+    """The minimum, which is NaN only if there is no number."""
     GREATEST = 7
-    """NaN if any value is."""
+    """The maximum, which is NaN if any value is."""
     FIRST = 8
     LAST = 9
     """The values at `MIN_TIME` and at `MAX_TIME`. If several devices have one there, any of them."""
@@ -109,7 +111,7 @@ class Partial:
 
 @dataclass(frozen=True, slots=True)
 class Aggregation:
-    """Replaces the rows of each group of devices and each window by one row of partial aggregates.
+    """A clause that replaces the rows of each group of devices and each window by one row of partial aggregates.
 
     That row belongs to some device of the group. Its time lies in the window and in the range of the scan. A window
     without rows gives none. A group may have a row for the same window on several pages, and the caller combines them.
@@ -126,29 +128,31 @@ class Aggregation:
 
 @dataclass(frozen=True, slots=True)
 class DeviceScan:
-    """Asks for the rows of distinct devices from the time `first` to `last`, both included."""
+    """A request for the rows of distinct devices from the time `first` to `last`, both included."""
 
     devices: Sequence[str]
     measurements: frozenset[str] | None
-    """None stands for all."""
+    """The measurements to return, or None for all."""
     first: int
     last: int
     rows: RowChoice
     resume: int | None = None
-    """An earlier page had the rows of the first device before this time."""
+    """The time at which the first device continues. An earlier page had its rows before this time."""
     readable: frozenset[str] | None = None
-    """The scan treats all other measurements as if they did not exist. None stands for all."""
+    """The measurements that the user may read, or None for all. The scan treats the others as if they did not exist."""
     condition: Condition = ()
-    """Rows that fail it count for nothing: not as the newest ones, not for the limit, and not in aggregates."""
+    """The row filter. Rows that fail it do not count as the newest ones, for the limit, or in aggregates."""
     limit: RowLimit | None = None
     aggregation: Aggregation | None = None
-    """It goes with neither `limit` nor `resume`, and `measurements` has no effect. It needs `RowChoice.ALL`.
+    """The aggregates to compute in place of rows.
+
+    They need `RowChoice.ALL`, and exclude `limit` and `resume`. `measurements` then has no effect.
 
     From format 10 on, aggregates of series may choose `WITH_VALUES`. A window without their points may then be missing.
     """
 
     def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
-        """The scan of the devices at some ascending positions. With `resume`, the first position must be 0."""
+        """Return the scan of the devices at some ascending positions. With `resume`, the first position must be 0."""
         if len(positions) == len(self.devices):
             return self
         aggregation = self.aggregation
@@ -158,15 +162,15 @@ class DeviceScan:
 
     @property
     def has_clauses(self) -> bool:
-        """True if nodes before format 7 cannot answer the scan."""
+        """True if the scan has a condition, a limit or an aggregation, which nodes before format 7 cannot evaluate."""
         return bool(self.condition) or self.limit is not None or self.aggregation is not None
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceKind:
-    """What similar devices have in common."""
+    """The measurements and tag keys that similar devices have in common."""
 
     measurements: tuple[tuple[str, DataType | LogicalType], ...]
     """Names and types, sorted by name."""
     tag_keys: tuple[str, ...] = ()
-    """The last nodes of the path of a device are the values of these tags."""
+    """The keys of the tags whose values are the last nodes of a device's path."""

@@ -1,22 +1,27 @@
-"""What a client says at its login: its interface, its dialect of SQL and its patience."""
+"""The options that a client sends at login: its interface, its SQL dialect, and how long it is willing to wait."""
 
 from enum import Enum, StrEnum
 
 SQL = "sql"
-"""The key in the configuration of `openSession` by which our client chooses a dialect. Clients of 2020 send none."""
+"""The key in the configuration of `openSession` by which our client chooses a dialect. Clients of IoTDB 0.10 send none.
+"""
 NOT_CHOSEN = "default"
-"""The value for `SQL` if the user has chosen no dialect. It means that of 2020, also for nodes that do not know it."""
+"""The value for `SQL` if the user has chosen no dialect.
+
+It means the 2020 dialect, also to nodes that do not know this value.
+"""
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
-"""With this key, our client asks for the newest format that the node reads. Nodes before format 8 do not answer it."""
+"""The key with which our client asks for the newest format that the node reads. Nodes before format 8 do not answer it.
+"""
 PROGRESS_NOTES = "progress_notes"
-"""With this key, our client says that empty frames may come before a response, while its request advances."""
+"""The key with which our client says that empty frames may precede a response while its request advances."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 
 class SqlDialect(StrEnum):
-    """The dialects as users name them."""
+    """The SQL dialects, as users name them."""
 
     V2020 = "2020"
     CURRENT = "current"
@@ -34,4 +39,4 @@ class ClientProtocol(Enum):
     """The interface of `thrift/rpc.thrift`. This project's own clients use it, too."""
     V0_13 = "0.13"
     V1 = "1"
-    """1.x and 2.x."""
+    """The interface of IoTDB 1.x and 2.x."""

@@ -15,9 +15,9 @@ class Wait(StrEnum):
     TURN = "turn"
     """A flush or a compaction will free it soon."""
     ROOM = "room"
-    """That job does not fit on the disk."""
+    """The flush or compaction that would free the space does not fit on the disk."""
     SCATTERED = "scattered"
-    """They are too small a share of their file."""
+    """The deleted points are too small a share of their file."""
     READERS = "readers"
     """A query, a backup or another node still reads their files."""
     DAMAGE = "damage"
@@ -34,7 +34,7 @@ class WaitingSpace:
     """A value of `Wait`. A later release may report others."""
     size_bytes: int = 0
     missing_bytes: int = 0
-    """With `Wait.ROOM`: so much more free space lets the first job run."""
+    """With `Wait.ROOM`, the additional free space that the first job needs in order to run."""
 
 
 def summed_by_wait(spaces: Iterable[WaitingSpace]) -> tuple[WaitingSpace, ...]:
@@ -49,7 +49,7 @@ def summed_by_wait(spaces: Iterable[WaitingSpace]) -> tuple[WaitingSpace, ...]:
 @dataclass(frozen=True, slots=True)
 class DirectorySize:
     own_bytes: int = 0
-    """Deleting the directory frees so much."""
+    """The space that deleting the directory frees."""
     linked_bytes: int = 0
     """The size of its files that have a hard link elsewhere. Deleting either name frees nothing."""
 
@@ -67,13 +67,16 @@ class AppendFile(Protocol):
         """Make everything written durable. Do not use the file again after a failure."""
 
     def size(self) -> int:
-        """Length of the file, without the space after its end."""
+        """Return the length of the file, without the space after its end."""
 
     def bytes_ahead(self) -> int:
-        """The space after the end, which is from `reuse` or `fill_ahead`. Writes into it do not grow the file."""
+        """Return the preallocated space after the end, which comes from `reuse` or `fill_ahead`.
+
+        Writes into it do not grow the file.
+        """
 
     def fill_ahead(self, count: int) -> None:
-        """Add so many zeros to the space after the end. The next `sync` makes them durable."""
+        """Preallocate `count` more zero bytes after the end. The next `sync` makes them durable."""
 
     def cut(self) -> None:
         """Durably remove the space after the end."""
@@ -90,28 +93,28 @@ class Disk(Protocol):
     """
 
     def list_directory(self, path: str) -> list[str]:
-        """Names in a directory, sorted; empty if it does not exist."""
+        """Return the sorted names in a directory, or an empty list if the directory does not exist."""
 
     def exists(self, path: str) -> bool:
-        """True for a file or directory."""
+        """Tell whether a file or a directory exists at this path."""
 
     def size(self, path: str) -> int:
-        """Length of a file."""
+        """Return the length of a file."""
 
     def is_linked(self, path: str) -> bool:
-        """True if a file has another hard link, so that deleting it frees nothing. False if it cannot be found."""
+        """Tell whether a file has another hard link, so that deleting it frees nothing. False if it cannot be found."""
 
     def directory_size(self, path: str) -> DirectorySize:
         """Add up the files below a directory. It leaves out what it cannot read, because the sum is only advice."""
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
-        """At most `length` bytes from `offset`; fewer at the end of the file."""
+        """Read at most `length` bytes from `offset`; fewer at the end of the file."""
 
     def uncache(self, path: str) -> None:
         """Let the next read of a file come from the device, whose damage the page cache would hide."""
 
     def view(self, path: str) -> memoryview:
-        """The whole file, memory-mapped if possible. Only for data files, because they never change.
+        """Return the whole file, memory-mapped if possible. Only for data files, because they never change.
 
         A bad sector under a mapping kills the process, so map only files that were read without an error.
         """
@@ -141,7 +144,10 @@ class Disk(Protocol):
         """Rename a synced file and sync both directories."""
 
     def link(self, old: str, new: str) -> bool:
-        """Durably give a data file a second name, which takes no room. False if the file system cannot do that."""
+        """Durably create a hard link to a data file, which takes no disk space.
+
+        Return False if the file system cannot do that.
+        """
 
     def remove(self, path: str) -> None:
         """Remove a file if it is there, and sync its directory."""
@@ -150,4 +156,4 @@ class Disk(Protocol):
         """Remove a directory with everything in it, if it is there."""
 
     def free_bytes(self) -> int:
-        """Bytes that may still be written."""
+        """Return the number of bytes that may still be written."""

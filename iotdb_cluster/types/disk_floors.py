@@ -1,4 +1,4 @@
-"""The free disk below which each kind of work stops."""
+"""The thresholds of free disk space below which each kind of work stops."""
 
 from dataclasses import dataclass
 from functools import cache
@@ -7,23 +7,26 @@ from typing import Self
 from iotdb_cluster.types.helpers.sizes import MIB
 
 SMALL_FILES_FLOOR_BYTES = 8 * MIB
-"""With less, checks and repairs write no small files, because a write that fails would stop the node."""
+"""The free space below which checks and repairs write no small files, because a failed write would stop the node."""
 
 
 @dataclass(frozen=True, slots=True)
 class DiskFloors:
-    """The floors that follow from `disk_reserve_mb`, in the order in which a filling disk reaches them."""
+    """The thresholds of free space that follow from `disk_reserve_mb`, from the highest to the lowest."""
 
     ample_bytes: int
-    """Work that only saves time later must leave so much, such as keeping the log for an absent member."""
+    """The space that optional work must leave free, such as keeping the log for an absent member to save time later."""
     expiry_wait_bytes: int
-    """Copies and compactions leave so much while expiry may wait, so that they never make the disk low."""
+    """The space that copies and compactions leave free while expiry may wait, so that they never make the disk low."""
     low_bytes: int
-    """With less, the disk is low: `status` warns, expiry stops waiting, and queries get no temporary files."""
+    """The threshold for a low disk: `status` warns, expiry stops waiting, and queries get no temporary files."""
     reserve_bytes: int
-    """With less, the disk is full: the node refuses the writes of clients, and hands over its leaderships."""
+    """The threshold for a full disk: the node refuses the writes of clients, and hands over its leaderships."""
     way_out_bytes: int
-    """The rest is for deletions and the jobs that free their space. Copies stop, and followers refuse inserts."""
+    """The space that is kept for deletions and the jobs that free their space.
+
+    Below it, copies stop, and followers refuse inserts.
+    """
 
     @classmethod
     def of(cls, reserve_bytes: int) -> Self:

@@ -9,12 +9,12 @@ from iotdb_cluster.types.periods import Checksum
 from iotdb_cluster.types.spans import MarkedSpan, SpanLike, joined, overlapping, overlapping_sets
 
 UNDECIDED_DIRECTORY = "damaged/undecided"
-"""It has a node's notes on disputes that may have lost a side before a person chose one."""
+"""The directory for a node's notes on disputes that may have lost a side before a person chose one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A time range in which two replicas had other points after the same entry."""
+    """A time range in which two replicas had different points after the same log entry."""
 
     first: int
     last: int
@@ -23,7 +23,10 @@ class Difference:
 
     @property
     def excess(self) -> Checksum:
-        """Equal points cancel out. So this identifies the points that differ, whatever the borders of the range are."""
+        """The own checksum minus the other one.
+
+        Equal points cancel out, so it identifies the points that differ, whatever the borders of the range are.
+        """
         return self.own - self.other
 
 
@@ -34,14 +37,14 @@ def excess_of(differences: Iterable[Difference]) -> Checksum:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result for one database and one peer. `skipped` are the time ranges that could not be compared."""
+    """The result of comparing one database with one peer. `skipped` are the time ranges that could not be compared."""
 
     differences: Sequence[Difference]
     skipped: Sequence[MarkedSpan]
 
     @property
     def unconfirmed_from(self) -> int | None:
-        """All points before this time are equal. None if all points are."""
+        """The time before which all points were found equal, or None if all points were."""
         return min((each.first for each in self._unconfirmed()), default=None)
 
     def shows_equal(self, spans: Sequence[MarkedSpan]) -> bool:
@@ -56,12 +59,15 @@ class Verdict:
     """What the comparisons of one replica have found in one database. `tests/models/disputes.py` searches the rules."""
 
     differences: Mapping[NodeId, Sequence[Difference]] = field(default_factory=dict)
-    """For each peer that differs, in the order of time."""
+    """The differences with each peer that has any, in the order of time."""
     outvoted: tuple[MarkedSpan, ...] = ()
-    """The replica is no source for these times."""
+    """The time ranges in which a majority contradicts this replica, so that nobody may copy them from it."""
 
     def after(self, comparisons: Mapping[NodeId, Comparison], peers: Sequence[NodeId]) -> "Verdict":
-        """The verdict after some of the other voters were compared. The differences with the rest stay."""
+        """Return the verdict after comparisons with some of the other voters.
+
+        The differences with the remaining voters stay.
+        """
         latest = {**self.differences, **{peer: each.differences for peer, each in comparisons.items()}}
         differences = {peer: tuple(latest[peer]) for peer in peers if latest.get(peer)}
         majority = (len(peers) + 1) // 2 + 1
@@ -76,7 +82,7 @@ class Verdict:
         return joined(span for span, _ in _other_sides(self.differences))
 
     def minority_times(self, peer_count: int) -> tuple[MarkedSpan, ...]:
-        """The times at which this replica is outvoted, or equal to no other one."""
+        """Return the times at which this replica is outvoted, or equal to no other one."""
         alone = [span for span, sides in _other_sides(self.differences) if sides.total() >= peer_count]
         return joined([*self.outvoted, *alone])
 
@@ -91,13 +97,13 @@ class Verdict:
 
 
 def majority_confirms(span: MarkedSpan, comparisons: Mapping[NodeId, Comparison], peer_count: int) -> bool:
-    """True if a replica, together with the peers that it has found equal at these times, is a majority."""
+    """Tell whether a replica, together with the peers that it has found equal at these times, is a majority."""
     equal_count = 1 + sum(comparison.shows_equal([span]) for comparison in comparisons.values())
     return 2 * equal_count > 1 + peer_count
 
 
 def _other_sides(differences: Mapping[NodeId, Sequence[Difference]]) -> Iterator[tuple[MarkedSpan, Counter[Checksum]]]:
-    """Each time range that differs, and how many peers are on each other side.
+    """Yield each time range that differs, with the number of peers that hold each other version of it.
 
     Peers that differ from this replica by the same points are equal to each other.
     """

@@ -123,7 +123,11 @@ FIRST_FORMATS: Mapping[int, int] = {
 
 @value
 class Entry:
-    """`body` follows the mirrored header of 33 bytes. It is stored and forwarded as it came, without being decoded."""
+    """One entry of a Raft log.
+
+    `body` is what follows IoTDB 0.10's entry header of 33 bytes. It is stored and forwarded as it came, without being
+    decoded.
+    """
 
     term: Term
     index: LogIndex
@@ -136,13 +140,13 @@ class Entry:
 
 
 def format_of(entries: Iterable[Entry]) -> int:
-    """The oldest format that has the kinds of all these entries."""
+    """Return the oldest format that has the kinds of all these entries."""
     return max([FIRST_FORMATS.get(entry.kind, FORMAT_2) for entry in entries], default=FORMAT_2)
 
 
 @value
 class Payload:
-    """An entry without a position: what is proposed."""
+    """The kind and body of a proposed log entry, which has no position in the log yet."""
 
     kind: int
     body: bytes

@@ -5,7 +5,7 @@ from enum import IntEnum
 
 
 class FilterKind(IntEnum):
-    """The left side of a comparison."""
+    """What a filter compares: the left side of the comparison."""
 
     VALUE = 0
     TIME = 1
@@ -37,7 +37,7 @@ class ValueClass(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Scalar:
-    """`value` is an int, float or bool; bytes for BINARY and STRING."""
+    """A typed constant. `value` is an int, a float or a bool, or bytes for BINARY and STRING."""
 
     value_class: ValueClass
     value: int | float | bool | bytes
@@ -69,7 +69,7 @@ class Not:
 
 @dataclass(frozen=True, slots=True)
 class GroupByWindows:
-    """Times in `[start + k*step, start + k*step + unit)` for any k >= 0, up to `end`."""
+    """A filter that accepts the times in `[start + k*step, start + k*step + unit)` for any k >= 0, up to `end`."""
 
     unit: int
     sliding_step: int

@@ -16,18 +16,18 @@ def old_nodes(path: str) -> tuple[str, ...]:
 
 
 def old_split(series: str) -> tuple[str, str]:
-    """Device and measurement of a series of format 1."""
+    """Split a series path of format 1 into its device and its measurement."""
     *device, measurement = old_nodes(series)
     return ".".join(device), measurement
 
 
 def old_pattern(path: str) -> Pattern:
-    """A pattern of format 1. Compare it with `old_nodes` only."""
+    """Parse a pattern of format 1. Match it only against the result of `old_nodes`."""
     return Pattern(path, old_nodes(path))
 
 
 def respelled(path: str) -> str:
-    """The stored form of a path or pattern of any format."""
+    """Return the stored form of a path or pattern of any format."""
     try:
         return stored_path(path)
     except PathIllegal:

@@ -10,7 +10,7 @@ from enum import Enum
 from iotdb_cluster.errors import ReleaseTooOld
 
 FORMAT_1 = 1
-"""Its nodes cannot call those of later formats."""
+"""The format of the first release. Its nodes cannot call those of later formats."""
 FORMAT_2 = 2
 """The format of a cluster whose meta log names none."""
 FORMAT_3 = 3
@@ -170,7 +170,7 @@ def supports(format_number: int, feature: Feature) -> bool:
 
 
 def release_too_old(what: str, release: str | None = None) -> ReleaseTooOld:
-    """The error for data of a later format. `release` is one that reads it, if the data says so."""
+    """Return the error for data of a later format. `release` is one that reads it, if the data says so."""
     from iotdb_cluster.version import VERSION  # Reading the metadata of the package would slow down every client.
 
     needed = f"a release later than {VERSION}" if release is None else f"release {release} or later"

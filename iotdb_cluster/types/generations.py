@@ -26,5 +26,5 @@ class PurgeUnfinished(SlotMoving):
 
 
 def named(generations: Iterable[Generation | None]) -> Named:
-    """How a plan names these generations. None stands for a database that does not exist."""
+    """Return generations in the form in which a plan lists them. None stands for a database that does not exist."""
     return tuple(sorted({generation for generation in generations if generation}))

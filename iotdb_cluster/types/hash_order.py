@@ -25,20 +25,20 @@ def _hash(name: str) -> int:
 
 
 def bucket_of_hash(value: Hashes, size: int) -> Hashes:
-    """The bucket of a hash in a table, or that of each hash of an array."""
+    """Return the bucket of a hash in a table, or that of each hash of an array."""
     bucket: Hashes = (value ^ (value >> 16)) & (size - 1)
     return bucket
 
 
 def table_size(count: int, size: int = _LEAST_SIZE) -> int:
-    """The buckets of a table that began with `size`, once it has grown for so many names."""
+    """Return the number of buckets of a table that began with `size`, once it has grown to hold `count` names."""
     while 4 * count > 3 * size:
         size *= 2
     return size
 
 
 def in_hash_order(names: Collection[str], size: int = _LEAST_SIZE) -> list[str]:
-    """The names as a Java `HashMap` lists them, whose table begins with `size` buckets and grows.
+    """Sort names as a Java `HashMap` lists them, whose table begins with `size` buckets and grows.
 
     Names in the same bucket are sorted.
     """
@@ -47,7 +47,7 @@ def in_hash_order(names: Collection[str], size: int = _LEAST_SIZE) -> list[str]:
 
 
 def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple[str | None, ...]]:
-    """Lists of names in the same order. None is Java's null."""
+    """Sort lists of names as a Java `HashMap` with these lists as keys would. None stands for Java's null."""
 
     def bucket(names: tuple[str | None, ...]) -> int:
         value = 1
@@ -60,7 +60,7 @@ def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple
 
 
 def tree_order(paths: Sequence[str]) -> list[int]:
-    """The positions of paths in a walk through their tree, if each node lists its children in hash order."""
+    """Return the positions of paths in a walk through their tree, if each node lists its children in hash order."""
     positions: dict[str, list[int]] = {}
     children: dict[str, dict[str, str]] = {}
     for position, path in enumerate(paths):

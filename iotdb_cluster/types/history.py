@@ -19,9 +19,9 @@ HISTORY_MAX_TERMS = 256
 
 NONCE_BYTES = 7
 NO_NONCE = 0
-"""The term began before the cluster had format 5."""
+"""The nonce of a term that began before the cluster had format 5."""
 UNKNOWN_NONCE = -1
-"""The log has never seen the first entry of the term, so the term may begin before its `index`."""
+"""The nonce of a term whose first entry the log has never seen, so that the term may begin before its `index`."""
 
 _TERM_START = struct.Struct(">qqq")
 TERM_START_BYTES = _TERM_START.size
@@ -37,7 +37,7 @@ class TermStart:
 
 
 History = tuple[TermStart, ...]
-"""Oldest first. It may lack the oldest terms, but none between two that it has."""
+"""The starts of a log's terms, oldest first. The oldest terms may be missing, but none between two that are listed."""
 
 
 @value
@@ -51,14 +51,17 @@ class CommittedHistory:
         return contradict(self.history, other.history, min(self.commit_index, other.commit_index))
 
     def proves(self, history: History, index: LogIndex) -> bool:
-        """True if a log with this history has only committed entries up to `index` (Raft's log matching property)."""
+        """Tell whether a log with this history has only committed entries up to `index`.
+
+        This follows from Raft's log matching property.
+        """
         term = _term_at(self.history, index)
         is_same_entry = term is not None and term == _term_at(history, index)
         return index <= self.commit_index and is_same_entry and not contradict(self.history, history, index)
 
 
 def contradict(one: History, other: History, index: LogIndex) -> bool:
-    """True if two logs have different entries at `index`, or if a term has different leaders in them."""
+    """Tell whether two logs have different entries at `index`, or if a term has different leaders in them."""
     terms = {_term_at(one, index), _term_at(other, index)} - {None}
     if len(terms) > 1:
         return True
@@ -67,7 +70,7 @@ def contradict(one: History, other: History, index: LogIndex) -> bool:
 
 
 def start_of(entry: Entry) -> TermStart:
-    """The start of the term whose first entry this is."""
+    """Return the `TermStart` for the first entry of a term."""
     nonce = int.from_bytes(entry.body[:NONCE_BYTES]) if entry.kind == EntryKind.TERM_START else NO_NONCE
     return TermStart(entry.term, entry.index, nonce)
 
@@ -77,7 +80,7 @@ def history_up_to(history: History, index: LogIndex) -> History:
 
 
 def history_of_snapshot(known: History, last: EntryId) -> History:
-    """The history of a snapshot that ends at `last`. `known` counts only if it leads to that entry."""
+    """Return the history of a snapshot that ends at `last`. `known` counts only if it leads to that entry."""
     if last.index == 0:
         return ()
     if _term_at(known, last.index) == last.term:
@@ -95,7 +98,7 @@ def encode_history(history: History) -> bytes:
 
 
 def decode_history(data: bytes) -> History:
-    """Raises `MalformedInput`."""
+    """Decode the bytes of `encode_history`. Raises `MalformedInput`."""
     if len(data) % TERM_START_BYTES or len(data) > HISTORY_MAX_TERMS * TERM_START_BYTES:
         raise MalformedInput(f"a history of terms cannot have {len(data)} bytes")
     history = tuple(TermStart(*fields) for fields in _TERM_START.iter_unpack(data))

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from typing import NamedTuple, NewType
 
 NodeId = NewType("NodeId", int)
-"""An i32. It is never used again after its node was removed."""
+"""The identifier of a node, an i32. It is never used again after its node was removed."""
 
 GroupId = NewType("GroupId", int)
 """A Raft group: the identifier of a data group's header, or `META_GROUP`."""
 
 META_GROUP = GroupId(1 << 32)
-"""Outside of the i32 range, so no header can have this identifier."""
+"""The identifier of the meta group. It lies outside of the i32 range, so no data group's header can have it."""
 
 CLUSTER_ID_BYTES = 16
 
@@ -21,14 +21,14 @@ Slot = int
 
 
 class EntryId(NamedTuple):
-    """Identifies a log entry. Compares by term first, then by index, as Raft compares logs."""
+    """The term and index that identify a log entry. Compares by term first, then by index, as Raft compares logs."""
 
     term: Term
     index: LogIndex  # type: ignore[assignment]  # hides a method of tuples that nobody needs here
 
 
 BEFORE_FIRST = EntryId(0, 0)
-"""Precedes the first entry, whose index is 1."""
+"""The position before the first log entry, whose index is 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,18 +51,18 @@ class LeftMark:
 
 
 def address_text(address: tuple[str, int]) -> str:
-    """`host:port`, with brackets around an IPv6 address."""
+    """Format an address as `host:port`, with brackets around an IPv6 address."""
     host, port = address
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def host_of(text: str) -> str:
-    """The host in an `address_text`."""
+    """Return the host in an `address_text`."""
     return text.rpartition(":")[0].strip("[]")
 
 
 def is_host_name(host: str) -> bool:
-    """False for an IP address."""
+    """Tell whether `host` is a name rather than an IP address."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -71,19 +71,25 @@ def is_host_name(host: str) -> bool:
 
 
 def host_to_reach(bind_address: str) -> str:
-    """Where a program on the same machine reaches a port. One on `::` takes IPv4, too; `::1` may be missing."""
+    """Return the host at which a program on the same machine reaches a port with this bind address.
+
+    A port on `::` accepts IPv4, too, whereas `::1` may be missing.
+    """
     listens_everywhere = not is_host_name(bind_address) and ipaddress.ip_address(bind_address).is_unspecified
     return "127.0.0.1" if listens_everywhere else bind_address
 
 
 def caller_ip(ip: str) -> str:
-    """A port on `::` sees an IPv4 caller as `::ffff:10.0.0.1`. Logs and limits need the same text on every port."""
+    """Return a caller's IP address without the prefix of IPv4-mapped addresses.
+
+    A port on `::` sees an IPv4 caller as `::ffff:10.0.0.1`. Logs and limits need the same text on every port.
+    """
     return ip.removeprefix("::ffff:") if "." in ip else ip
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """The struct `Node` of the interface."""
+    """The identifier, address and ports of a node, as in the Thrift struct `Node`."""
 
     ip: str
     meta_port: int

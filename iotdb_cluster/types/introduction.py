@@ -8,7 +8,10 @@ from iotdb_cluster.types.identity import Node, NodeId, Start
 
 @dataclass(frozen=True, slots=True)
 class Introduction:
-    """Describes the sending node. The fields from `refusal` on describe the caller, and only answers have them."""
+    """A node's description of itself.
+
+    The fields from `refusal` on describe the caller, and only responses have them.
+    """
 
     node: Node
     cluster_id: bytes | None
@@ -16,7 +19,7 @@ class Introduction:
     recent_starts: tuple[Start, ...]
     seed_list: str
     blind: bool
-    """The node knows no cluster yet."""
+    """True if the node knows no cluster yet."""
     replica_num: int
     timestamp_precision: str
     slot_count: int
@@ -38,7 +41,8 @@ class Introduction:
     removes_replaced: bool | None = None
     """From a joining node: True if it will have the members removed that it replaces."""
     is_disk_low: bool | None = None
-    """Less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`."""
+    """True if less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`.
+    """
     refusal: str | None = None
     """Why the caller is refused."""
     members: tuple[Node, ...] = ()
@@ -46,7 +50,7 @@ class Introduction:
     removed_at: int | None = None
     """Set if the caller was removed: the last entry of the meta log applied by the answering node."""
     is_old_copy: bool = False
-    """The caller has lost a start that the answering node knows, so its directory is an old copy."""
+    """True if the caller has lost a start that the answering node knows, so its directory is an old copy."""
 
     @property
     def starts(self) -> tuple[Start, ...]:

@@ -10,13 +10,13 @@ class FileLoss(NamedTuple):
     """Damaged files without a replica, which were set aside together. An older copy may be the last of their rows."""
 
     id: bytes
-    """The digest of the first file."""
+    """The digest of the first file, which identifies the loss."""
     spans: tuple[MarkedSpan, ...]
-    """They cover the times of all lost rows."""
+    """Time ranges that cover all lost rows."""
 
 
 class DatabaseChanges(NamedTuple):
-    """What a data group tells a pipe about a database: the changes by its log, and those by damage."""
+    """What a data group tells a pipe about a database: the changes made by its log, and the losses caused by damage."""
 
     backlog: Backlog
     losses: tuple[FileLoss, ...]

@@ -12,7 +12,7 @@ MAX_MEMBERS = 1024
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """`outgoing` are the previous voters while a joint change runs.
+    """The voters and learners of a Raft group. `outgoing` are the previous voters while a joint change runs.
 
     Invariants: there is a voter; no learner is a voter, old or new.
     """
@@ -41,11 +41,11 @@ class Membership:
         return self.voters | self.outgoing | self.learners
 
     def has_quorum(self, who: frozenset[NodeId] | set[NodeId]) -> bool:
-        """True if `who` contains a majority of the voters. A joint change also needs one of the outgoing voters."""
+        """Tell whether `who` has a majority of the voters, and during a joint change also of the outgoing voters."""
         return all(2 * len(half & who) > len(half) for half in (self.voters, self.outgoing) if half)
 
     def encode(self) -> bytes:
-        """Three sorted lists of i32, each after a u16 count."""
+        """Encode the voters, learners and outgoing voters as three sorted lists of i32, each after a u16 count."""
         parts: list[bytes] = []
         for half in (self.voters, self.learners, self.outgoing):
             parts.append(_COUNT.pack(len(half)))
@@ -54,7 +54,7 @@ class Membership:
 
     @classmethod
     def decode(cls, data: bytes, offset: int = 0) -> tuple["Membership", int]:
-        """The membership at `offset`, and the offset after it."""
+        """Decode the membership at `offset`, and return it with the offset after it."""
         halves: list[frozenset[NodeId]] = []
         for _ in range(3):
             if offset + 2 > len(data):

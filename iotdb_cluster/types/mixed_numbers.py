@@ -9,7 +9,10 @@ _NUMBERS = _INTEGERS | {DataType.FLOAT, DataType.DOUBLE}
 
 
 def common_type(types: Iterable[DataType | LogicalType]) -> DataType | None:
-    """The type of a column that numbers of these types share. None if there are none, or if one is no number."""
+    """Return the type of a column that holds numbers of all these types.
+
+    Return None if no type is given, or if one is not numeric.
+    """
     distinct = set(types)
     if not distinct or not distinct <= _NUMBERS:
         return None

@@ -20,7 +20,10 @@ WILDCARD = "*"
 MAX_LEVELS = 64
 MAX_PATH_CHARACTERS = 2048
 MAX_DATABASE_BYTES = 200
-"""A database is also the name of a directory. File systems allow 255 bytes; the rest is for suffixes."""
+"""The maximum length of a database's path.
+
+A database is also the name of a directory. File systems allow 255 bytes; the rest is for suffixes.
+"""
 
 _NEEDS_QUOTES = re.compile(r"[.*`\"']")
 _NEEDS_CHECK = re.compile(r"[*`\"']")
@@ -36,17 +39,17 @@ _SHOWN_CHARACTERS = 80
 
 
 def node_of(name: str) -> str:
-    """The stored form of the node with this name."""
+    """Return the stored form of the node with this name."""
     return f"`{name.replace('`', '``')}`" if _NEEDS_QUOTES.search(name) else name
 
 
 def name_of(node: str) -> str:
-    """The name in a stored node."""
+    """Return the name in a stored node, without its back quotes."""
     return node[1:-1].replace("``", "`") if node[:1] == "`" else node
 
 
 def stored_node(text: str) -> str:
-    """Convert one name that a client wrote. The whole text is the name, unless it is in quotes."""
+    """Convert one name that a client wrote to its stored form. The whole text is the name, unless it is in quotes."""
     if not _NEEDS_QUOTES.search(text):
         return text
     return node_of(_unquoted(text) if _QUOTED.fullmatch(text) else text)
@@ -93,12 +96,15 @@ def _unquoted(text: str) -> str:
 
 
 def nodes_of(path: str) -> tuple[str, ...]:
-    """The nodes of a stored path, unchecked."""
+    """Return the nodes of a stored path, unchecked."""
     return tuple(_STORED_NODE.findall(path) if "`" in path else path.split("."))
 
 
 def split_series(path: str) -> tuple[str, str]:
-    """Device and measurement of a series. The device is empty if the path has only one node."""
+    """Split the path of a series into its device and its measurement.
+
+    The device is empty if the path has only one node.
+    """
     if path[-1:] != "`":
         device, _, measurement = path.rpartition(".")
         return device, measurement
@@ -111,7 +117,7 @@ def series_path(device: str, measurement: str) -> str:
 
 
 def check_database(path: str) -> tuple[str, ...]:
-    """The nodes of a database. Raise `PathIllegal` if no database can have this path."""
+    """Return the nodes of a database. Raise `PathIllegal` if no database can have this path."""
     nodes = _checked(path, "database", least_levels=2, wildcards=False)
     found = _NOT_IN_DIRECTORY.search(path)
     if found:
@@ -123,12 +129,15 @@ def check_database(path: str) -> tuple[str, ...]:
 
 @lru_cache(maxsize=4096)
 def check_device(path: str) -> tuple[str, ...]:
-    """The nodes of a device. Raise `PathIllegal` if no device can have this path. Cached, because each row needs it."""
+    """Return the nodes of a device.
+
+    Raise `PathIllegal` if no device can have this path. Cached, because each row needs it.
+    """
     return _checked(path, "device", least_levels=2, wildcards=False)
 
 
 def check_series(path: str) -> tuple[str, ...]:
-    """The nodes of a series. Raise `PathIllegal` if no series can have this path."""
+    """Return the nodes of a series. Raise `PathIllegal` if no series can have this path."""
     return _checked(path, "series", least_levels=3, wildcards=False)
 
 
@@ -140,18 +149,18 @@ def check_measurement(name: str) -> None:
 
 
 def check_pattern(path: str) -> tuple[str, ...]:
-    """The nodes of a pattern, prefix or full path. Raise `PathIllegal` if it can match nothing."""
+    """Return the nodes of a pattern, prefix or full path. Raise `PathIllegal` if it can match nothing."""
     return _checked(path, "path", least_levels=1, wildcards=True)
 
 
 def path_above(paths: Iterable[str]) -> str:
-    """The longest path that all of these paths are below."""
+    """Return the longest path that all of these paths are below."""
     levels = zip(*(nodes_of(path)[:-1] for path in paths), strict=False)
     return ".".join(nodes[0] for nodes in takewhile(lambda nodes: len(set(nodes)) == 1, levels)) or ROOT
 
 
 def is_prefix(above: str, path: str) -> bool:
-    """True if `path` is `above` or lies below it."""
+    """Tell whether `path` is `above` or lies below it."""
     return path.startswith(above) and (len(path) == len(above) or path[len(above)] == ".")
 
 

@@ -21,13 +21,13 @@ BELOW = f".{ANY_NODES}"
 
 @dataclass(frozen=True, slots=True)
 class Pattern:
-    """A checked pattern."""
+    """A parsed and validated path pattern."""
 
     path: str
     nodes: tuple[str, ...]
     matches_below: bool = True
     has_newer_wildcard: bool = False
-    """True if it has `**` or a wildcard such as `a*`."""
+    """True if the pattern has `**` or a wildcard such as `a*`."""
 
     @staticmethod
     @lru_cache(1024)
@@ -69,25 +69,28 @@ class Pattern:
         return has_length and self.may_match_below(nodes)
 
     def may_match_below(self, nodes: tuple[str, ...]) -> bool:
-        """True if the pattern, which has no newer wildcard, can match something at or below these nodes."""
+        """Tell whether the pattern, which has no newer wildcard, can match something at or below these nodes."""
         return all(mine in (WILDCARD, theirs) for mine, theirs in zip(self.nodes, nodes, strict=False))
 
     def measurement_of(self, device_nodes: tuple[str, ...]) -> str | None:
-        """The measurements of a device that a pattern of a plan matches: one name, `*` for all, or None."""
+        """Return the measurements of a device that a pattern of a plan matches: one name, `*` for all, or None."""
         levels = len(device_nodes)
         if len(self.nodes) > levels + 1 or not self.may_match_below(device_nodes):
             return None
         return self.nodes[levels] if len(self.nodes) == levels + 1 else WILDCARD
 
     def start(self) -> "Places":
-        """The places for a walk through the tree, before its root."""
+        """Return the initial matching state, for a walk through the tree of paths from its root."""
         nodes = (*self.nodes, ANY_NODES) if self.matches_below else self.nodes
         return Places(nodes, len(self.nodes), frozenset({0}))
 
 
 @lru_cache(1024)
 def _places_at(pattern: Pattern, nodes: tuple[str, ...]) -> "Places":
-    """Cached, because the paths that are tested in a row mostly have the same parents."""
+    """Return the matching state after these nodes.
+
+    It is cached, because consecutive paths mostly have the same parents.
+    """
     return _places_at(pattern, nodes[:-1]).after(nodes[-1]) if nodes else pattern.start()
 
 
@@ -99,19 +102,22 @@ class Places(NamedTuple):
 
     nodes: tuple[str, ...]
     needed: int
-    """A path matches once it has consumed so many nodes of the pattern."""
+    """The number of the pattern's nodes that a path must consume to match."""
     counts: frozenset[int]
     """Each number of the pattern's nodes that the path may have consumed. Empty if nothing at or below it matches."""
 
     def after(self, node: str) -> "Places":
-        """The places at a child."""
+        """Return the matching state at a child node."""
         nodes = self.nodes
         counts = {at + 1 for at in self.counts if at < len(nodes) and _agree(nodes[at], node)}
         counts.update([at for at in self.counts if at and nodes[at - 1] == ANY_NODES])
         return Places(nodes, self.needed, frozenset(counts))
 
     def after_each(self, parent: str, children: Sequence[str]) -> "list[Places]":
-        """The places at the paths of some children. They are all equal, unless the pattern tells their names apart."""
+        """Return the matching state at the path of each child.
+
+        The states are all equal, unless the pattern tells the names apart.
+        """
         begin = len(parent) + 1
         wanted = {self.nodes[at] for at in self.counts if at < len(self.nodes)} - WILDCARDS
         if any(is_wildcard(name) or f"{parent}.{name}" in children for name in wanted):
@@ -139,7 +145,7 @@ class Places(NamedTuple):
 
 
 def overlap(patterns: Sequence[str], others: Sequence[str]) -> bool:
-    """True if a path may match one of the patterns and one of the others."""
+    """Tell whether a path may match one of the patterns and one of the others."""
     return any(
         _may_meet(device, other_device) and _names_meet(names, other_names)
         for device, names in _by_device(tuple(patterns))

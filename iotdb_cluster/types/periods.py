@@ -26,7 +26,7 @@ class Checksum:
 
 
 def sum_of(checksums: Iterable[Checksum | None]) -> Checksum | None:
-    """None as soon as one of them is unknown."""
+    """Add up checksums. Return None if one of them is unknown."""
     total = Checksum()
     for checksum in checksums:
         if checksum is None:
@@ -42,7 +42,7 @@ class PeriodSummary:
     first: int
     last: int
     size: int
-    """The bytes of its files."""
+    """The total size of the period's files in bytes."""
     checksum: Checksum | None = None
     key: bytes = field(default=b"", compare=False)
     """A digest of its files and of the deletions that affect them, or empty. Only the source of a move tells it."""

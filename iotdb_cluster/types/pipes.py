@@ -20,7 +20,7 @@ PIPE_JOB = "pipe"
 """The kind of job as which a sender reports to both sides."""
 
 DIGEST_MAX_POINTS = 16_000_000
-"""A node counts at most about so many points for one call. That takes about a second."""
+"""The approximate maximum of points that a node counts for one call. That takes about a second."""
 SCOPES_MAX = 64
 
 INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
@@ -44,14 +44,20 @@ def check_pipe_name(name: str) -> None:
 
 
 class Database(NamedTuple):
-    """One side of a pipe. `id` differs for each cluster, and for each time that the database is created."""
+    """The database on one side of a pipe.
+
+    `id` differs for each cluster, and for each time that the database is created.
+    """
 
     path: str
     id: bytes
 
 
 class RangeDigest(NamedTuple):
-    """Count and checksum of the points of a series, or of a `WHOLE_DEVICE`, in a time range. There is at least one."""
+    """The count and checksum of the points of a series, or of a `WHOLE_DEVICE`, in a time range.
+
+    There is at least one point.
+    """
 
     device: str
     name: str
@@ -65,7 +71,10 @@ class RangeDigest(NamedTuple):
         return self.device, self.name
 
     def with_more(self, other: "RangeDigest") -> "RangeDigest":
-        """Checksums add up, so it does not matter how the points were divided."""
+        """Combine this digest with that of additional points.
+
+        Checksums add up, so it does not matter how the points were divided.
+        """
         checksum = (self.checksum + other.checksum) % (1 << 64)
         first, last = min(self.first, other.first), max(self.last, other.last)
         return RangeDigest(self.device, self.name, self.points + other.points, checksum, first, last)
@@ -80,12 +89,12 @@ def add_digests(total: DigestTable, more: Sequence[RangeDigest]) -> None:
 
 
 def times_of(digests: Sequence[RangeDigest]) -> tuple[int, int]:
-    """The first and the last time of at least one digest."""
+    """Return the first and the last time that the digests cover. There must be at least one digest."""
     return min(digest.first for digest in digests), max(digest.last for digest in digests)
 
 
 class Scope(NamedTuple):
-    """The points from `first` to `last`, both included. `devices` are None for all."""
+    """A selection of points: those of `devices` (None for all) from `first` to `last`, both included."""
 
     first: int
     last: int
@@ -93,13 +102,16 @@ class Scope(NamedTuple):
 
 
 class DigestRequest(NamedTuple):
-    """Asks for the digests of each of some scopes."""
+    """A request for the digests of several scopes."""
 
     database: Database
     scopes: tuple[Scope, ...]
     by_series: bool = False
     max_points: int = DIGEST_MAX_POINTS
-    """For all scopes together. It does not apply to a single time, which could not be divided."""
+    """The maximum number of points to count, for all scopes together.
+
+    It does not apply to a single time, which could not be divided.
+    """
 
 
 @dataclass(frozen=True)
@@ -117,36 +129,39 @@ class ExpiredTimes:
 
     @property
     def earliest(self) -> int:
-        """Up to this time, all devices have expired."""
+        """The time up to which the points of all devices have expired."""
         return min(self.rules.values(), default=LEAST_TIME)
 
     @property
     def latest(self) -> int:
-        """After this time, no device has expired."""
+        """The time after which no point of any device has expired."""
         return max(self.rules.values(), default=LEAST_TIME)
 
 
 class DigestResponse(NamedTuple):
     by_scope: tuple[tuple[RangeDigest, ...], ...]
-    """For the first scopes of a request, as many as fit into its `max_points`, but at least one."""
+    """The digests for the first scopes of a request, as many as fit into its `max_points`, but at least one."""
     is_complete: bool
     """False if the first scope alone has more points. Its digests then cover only some of them."""
     deleted: ExpiredTimes
     """How far expiry may ever have deleted points, including the time of the count."""
     refused: ExpiredTimes
-    """How far the database takes no new points."""
+    """The times up to which the database refuses new points."""
 
 
 @dataclass(frozen=True, slots=True)
 class PipeSchema:
-    """All that a pipe carries apart from points. Similar devices share their tuple, which is sorted by name."""
+    """The series and tag keys that a pipe replicates.
+
+    Similar devices share their tuple of measurements, which is sorted by name.
+    """
 
     devices: Mapping[str, tuple[Measurement, ...]] = field(default_factory=dict)
     tag_keys: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 class Removal(NamedTuple):
-    """Deletes the points of one series from `first` to `last`, both included."""
+    """A request to delete the points of one series from `first` to `last`, both included."""
 
     device: str
     name: str
@@ -155,7 +170,10 @@ class Removal(NamedTuple):
 
 
 class Sender(NamedTuple):
-    """Names the sender of a write to the target. The centre takes writes only with its present `fencing_token`."""
+    """The identity of the sender of a write to a pipe's target.
+
+    The receiving cluster accepts writes only with its current `fencing_token`.
+    """
 
     target: Database
     fencing_token: bytes

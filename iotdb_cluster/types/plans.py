@@ -73,7 +73,10 @@ class PlanKind(IntEnum):
 
 @value
 class InsertPlan:
-    """One row. Its values are texts, which are converted to the types of their series when the plan is applied."""
+    """An insert of one row.
+
+    Its values are texts, which are converted to the types of their series when the plan is applied.
+    """
 
     time: int
     device: str | None
@@ -90,10 +93,10 @@ class NamedSeries:
     """
 
     pattern: str
-    """It may have any wildcards."""
+    """The pattern of the statement, which may have any wildcards."""
     matches_below: bool
     by_alias: bool
-    """True if its last node may be the alias of a series."""
+    """True if the last node of the pattern may be the alias of a series."""
 
 
 @value
@@ -111,7 +114,7 @@ class DeletePlan:
 
 @value
 class TabletPlan:
-    """Many rows of one device, by column (BATCHINSERT). The leader makes a block of it.
+    """An insert of many rows of one device, by column (BATCHINSERT). The leader converts it to a block.
 
     `times` is `rows` big-endian i64; each column is `rows` values of its type, packed as on the wire.
     """
@@ -124,7 +127,7 @@ class TabletPlan:
     columns: tuple[Packed, ...]
 
     def __repr__(self) -> str:
-        """Like that of a dataclass, but with the bytes of views."""
+        """Format the plan as a dataclass would, but show the bytes of memory views."""
         columns = tuple(map(bytes, self.columns))
         return (
             f"TabletPlan(device={self.device!r}, measurements={self.measurements!r}, data_types={self.data_types!r}, "
@@ -134,7 +137,7 @@ class TabletPlan:
 
 @value
 class BlockPlan:
-    """Rows of many devices of one database. A row that cannot be written is refused alone.
+    """An insert of rows of many devices of one database. A row that cannot be written is refused alone.
 
     From format 4 on, `root` stands for several databases. Then all rows are written, or none.
     """
@@ -149,7 +152,7 @@ class BlockPlan:
 
 @value
 class BlockListPlan:
-    """Blocks in their order, usually one for each kind of device. All rows are written, or none.
+    """An insert of several blocks in their order, usually one for each kind of device. All rows are written, or none.
 
     `root` stands for several databases.
     """
@@ -196,7 +199,7 @@ class ChangePropertiesPlan:
 
 
 class WidenStep(IntEnum):
-    """The numbers are in the log."""
+    """The steps in widening the type of a series. The numbers are stored in the log."""
 
     WATCH = 0
     """From now on, notice the integers that the new type would round."""
@@ -275,12 +278,18 @@ class TakeChangesPlan:
 
 
 def open_database_plan(database: str) -> CreateSeriesPlan:
-    """A data group learns of a database with its first series. This plan tells it earlier, and creates no series."""
+    """Return a plan that tells a data group of a database, and creates no series.
+
+    Without it, a group learns of a database with its first series.
+    """
     return CreateSeriesPlan(database, (database,), ())
 
 
 def start_recording_plan(database: str) -> TakeChangesPlan:
-    """Makes a data group record the changed times of a database. It has no effect on a group that does so already."""
+    """Return a plan that makes a data group record the changed times of a database.
+
+    It has no effect on a group that does so already.
+    """
     return TakeChangesPlan(database, 0)
 
 

@@ -6,7 +6,10 @@ from iotdb_cluster.errors import ValueRefused
 
 LEAST_TIME = -(1 << 63)
 GREATEST_TIME = (1 << 63) - 1
-"""A time is a signed 64-bit integer. A range that is open at one end has one of these two times there."""
+"""The limits of a timestamp, which is a signed 64-bit integer.
+
+A range that is open at one end has one of these two limits there.
+"""
 
 _DIGITS = {"ms": 3, "us": 6, "ns": 9}
 _LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
@@ -17,7 +20,10 @@ FIRST_SET_TIME_S = 1_577_836_800
 
 
 class Precision(StrEnum):
-    """All times of points are a whole number of this unit since 1970 UTC. Clocks and timeouts stay in milliseconds."""
+    """The unit of a cluster's timestamps.
+
+    All times of points are a whole number of this unit since 1970 UTC. Clocks and timeouts stay in milliseconds.
+    """
 
     MS = "ms"
     US = "us"
@@ -25,7 +31,7 @@ class Precision(StrEnum):
 
     @property
     def digits(self) -> int:
-        """Digits in the fraction of a second."""
+        """The number of digits in the fraction of a second."""
         return _DIGITS[self]
 
     @property
@@ -38,12 +44,12 @@ class Precision(StrEnum):
 
     @property
     def per_day(self) -> int:
-        """Units in a day of 24 hours."""
+        """The number of units in a day of 24 hours."""
         return self.per_second * 86_400
 
     @property
     def span(self) -> str:
-        """The years that 64 bits can hold."""
+        """The years that 64 bits can hold in this unit, in words."""
         return _SPANS[self]
 
     @property
@@ -60,7 +66,7 @@ class Precision(StrEnum):
         return ValueRefused(f"{wrong_unit(time, f'timestamp_precision {self}')}: send times in {self}")
 
     def from_ns(self, time_ns: int) -> int:
-        """A time in nanoseconds in this unit. What is finer is cut off."""
+        """Convert a time in nanoseconds to this unit, rounding down."""
         return time_ns * self.per_second // 10**9
 
 

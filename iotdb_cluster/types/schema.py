@@ -5,7 +5,7 @@ from enum import IntEnum
 
 
 class DataType(IntEnum):
-    """TSDataType. Its ordinals are on the wire."""
+    """The type in which values are stored, IoTDB's `TSDataType`. Its ordinals are sent on the wire."""
 
     BOOLEAN = 0
     INT32 = 1
@@ -16,11 +16,11 @@ class DataType(IntEnum):
 
 
 class LogicalType(IntEnum):
-    """More types of current clients, with their numbers. The values are stored as a `DataType`."""
+    """The additional types of current clients, with their numbers. The values are stored as a `DataType`."""
 
     TIMESTAMP = 8
     DATE = 9
-    """year * 10000 + month * 100 + day"""
+    """A date, stored as year * 10000 + month * 100 + day."""
     BLOB = 10
     STRING = 11
 
@@ -30,7 +30,10 @@ class LogicalType(IntEnum):
 
 
 class Encoding(IntEnum):
-    """TSEncoding. It is stored and shown, but data files use their own encodings."""
+    """The declared encoding of a series, IoTDB's `TSEncoding`.
+
+    It is stored and shown, but data files use their own encodings.
+    """
 
     PLAIN = 0
     PLAIN_DICTIONARY = 1
@@ -71,10 +74,10 @@ WIDTH_BYTES = {
 """Bytes of a value on the wire. TEXT values carry their length."""
 
 STRING_TYPES: frozenset[DataType | LogicalType] = frozenset({DataType.TEXT, LogicalType.STRING})
-"""A series of either type takes the values of the other unchanged."""
+"""The two string types. A series of either type takes the values of the other unchanged."""
 
 EXACT_IN_DOUBLE = 1 << 53
-"""A DOUBLE holds every whole number up to this size."""
+"""The magnitude up to which a DOUBLE holds every whole number exactly."""
 
 _STORED_AS = {
     LogicalType.TIMESTAMP: DataType.INT64,
@@ -116,14 +119,14 @@ def logical_type_in(props: Properties) -> LogicalType | None:
 
 
 def properties_of(kind: DataType | LogicalType, *, aligned: bool) -> Properties:
-    """The properties of a series that an insert of a current client creates."""
+    """Return the properties of a series that an insert of a current client creates."""
     logical = ((LOGICAL_TYPE, kind.name),) if isinstance(kind, LogicalType) else ()
     return (((ALIGNED, "true"),) if aligned else ()) + logical
 
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """A series without its device. Similar devices share their measurements."""
+    """The definition of a series without its device. Similar devices share their measurements."""
 
     name: str
     data_type: DataType

@@ -1,11 +1,12 @@
-"""Names the series that take the values which their own series cannot (docs/mqtt.md, "Second series")."""
+"""Names for the series that take values which do not fit their own series (docs/mqtt.md, "Second series")."""
 
 NUMBER, BOOLEAN, TEXT = "__number", "__boolean", "__text"
 """The suffixes of second series. Devices use names such as `serial_number` themselves, so these have two `_`."""
 INTEGER = "__integer"
-"""For whole numbers beyond 2^53. They would make the series of `NUMBER` an INT64, which takes no decimals."""
+"""The suffix for whole numbers beyond 2^53. They would make the series of `NUMBER` an INT64, which takes no decimals.
+"""
 
 
 def with_suffix(path: str, suffix: str) -> str:
-    """Append to the last name of a path or node, which may be in backticks."""
+    """Append a suffix to the last name of a path or node, which may be in backticks."""
     return f"{path[:-1]}{suffix}`" if path.endswith("`") else path + suffix

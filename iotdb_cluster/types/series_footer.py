@@ -19,17 +19,17 @@ _TYPES: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalTy
 
 
 class DamagedFooter(ValueError):
-    """The message continues a sentence about the file."""
+    """The series metadata of a Parquet file cannot be decoded. The message continues a sentence about the file."""
 
 
 @dataclass(slots=True)
 class SeriesFooter:
-    """All paths and names have their stored form."""
+    """The tag keys and series types in the footer of a Parquet file. All paths and names have their stored form."""
 
     tag_keys: set[tuple[str, tuple[str, ...]]] = field(default_factory=set)
     """Paths, each with the tag keys of the levels below it."""
     types: dict[tuple[str, str], DataType | LogicalType] = field(default_factory=dict)
-    """By device and measurement, for the series whose column suggests another type."""
+    """The types of the series whose column suggests another type, by device and measurement."""
 
     def add(self, other: Self) -> None:
         self.tag_keys |= other.tag_keys

@@ -8,7 +8,7 @@ from iotdb_cluster.types.spans import MarkedSpan, joined, lies_in, subtracted, w
 
 RANGES_MAX = 1_024
 _PATHS_MAX_BYTES = 128 * RANGES_MAX
-"""Very long paths lower the limit, so that the set fits into one request."""
+"""The maximum total size of the paths. Very long paths lower the limit, so that the set fits into one request."""
 
 ALL_SERIES: SeriesKey = ("*", WHOLE_DEVICE)
 
@@ -21,19 +21,21 @@ _WIDER_KEYS: tuple[Callable[[SeriesKey], SeriesKey], ...] = (
 
 @dataclass(frozen=True, slots=True)
 class SeriesRanges:
-    """Beyond `RANGES_MAX`, the ranges of each series are joined, then those of each device, and then all.
+    """A bounded set of time ranges for each series.
+
+    Beyond `RANGES_MAX`, the ranges of each series are merged, then those of each device, and then all.
 
     So the set may cover too much, but never too little.
     """
 
     spans: Mapping[SeriesKey, tuple[MarkedSpan, ...]] = field(default_factory=dict)
-    """A key names a series, a `WHOLE_DEVICE`, or `ALL_SERIES`."""
+    """The time ranges by key. A key names a series, a `WHOLE_DEVICE`, or `ALL_SERIES`."""
 
     def __len__(self) -> int:
         return sum(map(len, self.spans.values()))
 
     def of(self, key: SeriesKey) -> list[MarkedSpan]:
-        """The time ranges of one series."""
+        """Return the time ranges of one series."""
         return [span for wider in _WIDER_KEYS for span in self.spans.get(wider(key), ())]
 
     def overlaps(self, times: MarkedSpan) -> bool:

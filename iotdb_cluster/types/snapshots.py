@@ -29,7 +29,10 @@ class FileSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class DataSnapshot:
-    """A data group up to `last_index`. `extension` follows the mirrored bytes."""
+    """A snapshot of a data group up to `last_index`.
+
+    `extension` holds our own bytes, which follow those of IoTDB 0.10.
+    """
 
     slots: tuple[tuple[int, FileSnapshot], ...]
     last_index: int
@@ -39,7 +42,10 @@ class DataSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class MetaSnapshot:
-    """The meta group. `entries` are encoded log entries; `extension` follows the mirrored bytes."""
+    """A snapshot of the meta group.
+
+    `entries` are encoded log entries. `extension` holds our own bytes, which follow those of IoTDB 0.10.
+    """
 
     entries: tuple[bytes, ...]
     databases: tuple[str, ...]

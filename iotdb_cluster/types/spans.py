@@ -16,10 +16,13 @@ from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 SPANS_MAX = 64
-"""More marked spans are joined with their neighbours. So a backlog may cover too much, but never too little."""
+"""The maximum number of marked spans in a list.
+
+Beyond it, neighbours are merged, so a backlog may cover too much, but never too little.
+"""
 
 NAMED_SPANS_MAX = 256
-"""So many exact deletes are kept besides, and as many dropped series."""
+"""How many exact deletes a list keeps in addition to `SPANS_MAX`, and also how many dropped series."""
 
 
 Span = tuple[int, int]
@@ -27,7 +30,7 @@ Span = tuple[int, int]
 
 
 def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GREATEST_TIME) -> list[Span]:
-    """The times from `first` to `last` outside of all given spans, as ascending spans."""
+    """Return the times from `first` to `last` outside of all given spans, as ascending spans."""
     left: list[Span] = []
     for since, until in sorted(gone):
         if since > first and first <= last:
@@ -39,17 +42,17 @@ def spans_without(gone: Iterable[Span], first: int = LEAST_TIME, last: int = GRE
 
 
 def union(spans: Iterable[Span]) -> list[Span]:
-    """The same times as ascending spans that do not touch. They are the gaps between the gaps."""
+    """Merge spans into ascending spans that do not touch. The result is computed as the gaps between the gaps."""
     return spans_without(spans_without(spans))
 
 
 def intersection(*lists: Iterable[Span]) -> list[Span]:
-    """The times that each list has in one of its spans, as ascending spans. Without a list, that is all times."""
+    """Return the times that all lists cover, as ascending spans. Without a list, that is all times."""
     return spans_without([gap for spans in lists for gap in spans_without(spans)])
 
 
 def meets(span: Span, others: Iterable[Span]) -> bool:
-    """True if a span has a common time with one of the others."""
+    """Tell whether a span overlaps one of the others."""
     return any(span[0] <= last and first <= span[1] for first, last in others)
 
 
@@ -64,7 +67,7 @@ class SpanLike(Protocol):
 
 
 class _SpanTuple(SpanLike, Protocol):
-    """A named tuple with these fields."""
+    """A named tuple with the fields `first` and `last`."""
 
     def _replace(self, *, last: int) -> Self: ...
 
@@ -80,7 +83,7 @@ def overlaps(one: SpanLike, other: SpanLike) -> bool:
 
 
 def lies_in(span: SpanLike, others: Iterable[SpanLike]) -> bool:
-    """True if a single one of the others has all its times."""
+    """Tell whether a span lies completely inside a single one of the others."""
     return any(other.first <= span.first and span.last <= other.last for other in others)
 
 
@@ -133,7 +136,7 @@ class Pair(Generic[Own, Other]):
 
 
 def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Other]]:
-    """The shortest time ranges that two replicas can compare, oldest first.
+    """Yield the shortest time ranges that two replicas can compare, oldest first, each with the periods of both.
 
     No job writes a file across the border of a partition, so a range hardly ever exceeds the longer partition.
     """
@@ -146,7 +149,7 @@ def pair_up(own: Sequence[Own], other: Sequence[Other]) -> Iterator[Pair[Own, Ot
 
 
 def overlapping(ranges: Sequence[Own], others: Sequence[SpanLike]) -> list[Own]:
-    """The ranges that overlap one of `others`. They must have no common time among themselves."""
+    """Return the `ranges` that overlap one of `others`. The `ranges` must not overlap each other."""
     return [each for pair in pair_up(ranges, others) if pair.other for each in pair.own]
 
 
@@ -155,11 +158,17 @@ class SpanKind(Enum):
 
     WRITE = "write"
     SOME_DELETES = ""
-    """Some of these times and series were deleted. The pattern is that of a plan, so it matches all below it."""
+    """An approximate delete.
+
+    Some of these times and series were deleted. The pattern is that of a plan, so it matches all below it.
+    """
     EXACT_DELETE = "="
-    """All these times and series were deleted. It needs `Feature.EXACT_DELETES`, like the next one."""
+    """A delete of exactly these times and series. It needs `Feature.EXACT_DELETES`, as `DROPPED_SERIES` does."""
     DROPPED_SERIES = "-"
-    """These series were deleted themselves. Their results stay, and so do their points at the centre of a pipe."""
+    """The series themselves were deleted.
+
+    The results of continuous queries stay, and so do the points at the centre (the receiving side) of a pipe.
+    """
 
 
 class MarkedSpan(NamedTuple):
@@ -182,13 +191,16 @@ class MarkedSpan(NamedTuple):
 
     @property
     def pattern(self) -> Pattern:
-        """The series of any kind but a write."""
+        """The pattern of the deleted series. A span of a write has none."""
         if self.kind is SpanKind.SOME_DELETES:
             return Pattern.parse(self.deleted)
         return Pattern.of_statement(self.deleted[1:])
 
     def blurred(self) -> "MarkedSpan":
-        """An exact delete as one of `SOME_DELETES`, which every release reads, and which may be joined with others."""
+        """Turn an exact delete into one of `SOME_DELETES`.
+
+        Every release reads that kind, and it may be joined with others.
+        """
         return self._replace(deleted=self.pattern.wide) if self.kind is SpanKind.EXACT_DELETE else self
 
 
@@ -198,13 +210,16 @@ ALL_TIMES = MarkedSpan(LEAST_TIME, GREATEST_TIME)
 
 
 def within(spans: Iterable[MarkedSpan], times: MarkedSpan) -> list[MarkedSpan]:
-    """The parts of some spans that lie in these times."""
+    """Return the parts of the spans that lie inside `times`."""
     parts = [span._replace(first=max(span.first, times.first), last=min(span.last, times.last)) for span in spans]
     return [part for part in parts if part.first <= part.last]
 
 
 def subtracted(spans: Iterable[MarkedSpan], done: Iterable[MarkedSpan]) -> list[MarkedSpan]:
-    """What is left of some spans. A span of a DELETE is ended only by one with the same pattern."""
+    """Return what is left of `spans` without the times of `done`.
+
+    A span of a DELETE is reduced only by one with the same pattern.
+    """
     left = list(spans)
     for first, last, deleted in done:
         parts = [
@@ -221,7 +236,9 @@ def subtracted(spans: Iterable[MarkedSpan], done: Iterable[MarkedSpan]) -> list[
 
 
 def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
-    """A bounded number of spans that cover these. They are sorted, and those of writes come first.
+    """Merge spans into a bounded number of spans that cover them.
+
+    The result is sorted, and the spans of writes come first.
 
     An exact delete is never widened. If there are too many, some of them are blurred.
     """
@@ -241,7 +258,7 @@ def joined(spans: Iterable[MarkedSpan]) -> tuple[MarkedSpan, ...]:
 
 
 def without_overlaps(spans: Iterable[MarkedSpan]) -> list[MarkedSpan]:
-    """The same times, sorted. Only spans of one pattern that touch each other are joined."""
+    """Sort spans, and merge those that have the same pattern and touch each other. The covered times stay the same."""
     return joined_if_near(sorted(spans, key=attrgetter("deleted", "first")), key=attrgetter("deleted"))
 
 
@@ -264,7 +281,10 @@ def _with_neighbours_joined(found: list[MarkedSpan]) -> list[MarkedSpan]:
 
 
 def _distance(one: MarkedSpan, other: MarkedSpan) -> tuple[bool, bool, int]:
-    """A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results."""
+    """Return a sort key for how far apart two spans are.
+
+    A write and a DELETE are farthest apart, so they are never joined: only a DELETE may remove results.
+    """
     return bool(one.deleted) != bool(other.deleted), one.deleted != other.deleted, abs(other.first - one.last)
 
 

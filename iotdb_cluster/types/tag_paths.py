@@ -11,17 +11,17 @@ _SEPARATOR = re.compile(r"(?<!\\),")
 
 
 def keyed_name(measurement: str, keys: Sequence[str]) -> str:
-    """The name with the keys. A measurement with a comma may be called the same."""
+    """Join a measurement and its tag keys with commas. A measurement that contains a comma may have the same name."""
     return ",".join([measurement, *[key.replace(",", "\\,") for key in keys]])
 
 
 def reserved_name(measurement: str, keys: Sequence[str]) -> str:
-    """A name that no other measurement, and no other set of keys, can have."""
+    """Return a name that no other measurement, and no other set of keys, can have."""
     return keyed_name(measurement, keys) + "\\" * (len(keys) + 1)
 
 
 def split_keyed_name(name: str, count: int) -> tuple[str, tuple[str, ...]] | None:
-    """The measurement and the `count` keys in either kind of name. None if it has fewer keys."""
+    """Split a keyed or reserved name into its measurement and `count` keys. Return None if it has fewer keys."""
     parts = _SEPARATOR.split(name.rstrip("\\"))
     if not 0 < count < len(parts):
         return None

@@ -18,25 +18,25 @@ def check_rule(path: str) -> None:
 
 
 def rule_for(device: str, rules: Container[str]) -> str:
-    """The most specific rule for a device: its path, or a pattern that ends in `**`. Empty if there is none."""
+    """Return the most specific rule for a device: its path, or a pattern that ends in `**`. Empty if there is none."""
     nodes = nodes_of(device)
     patterns = (".".join(nodes[:level]) + BELOW for level in range(len(nodes) - 1, 0, -1))
     return device if device in rules else next((rule for rule in patterns if rule in rules), "")
 
 
 def expired_for(device: str, times: Mapping[str, int]) -> int:
-    """The time of the most specific rule for a device, or else the least time."""
+    """Return the time of the most specific rule for a device, or else the least time."""
     return times.get(rule_for(device, times), LEAST_TIME)
 
 
 def includes(rule: str, other: str) -> bool:
-    """True if all devices of the other rule belong to this one."""
+    """Tell whether all devices of the other rule belong to this one."""
     above = rule.removesuffix(BELOW)
     return rule == other or (above != rule and other != above and is_prefix(above, other))
 
 
 def covering_rules(rules: Iterable[str], max_count: int) -> tuple[str, ...]:
-    """At most `max_count` sorted rules that include all devices of these.
+    """Return at most `max_count` sorted rules that include all devices of the given rules.
 
     If there are too many, the deepest ones give way to the pattern of their parent, and the largest families go first.
     """

@@ -1,4 +1,4 @@
-"""The time ranges for which a replica is no source (docs/internals/storage.md, "Unknown ranges")."""
+"""The time ranges whose data must not be copied from a replica (docs/internals/storage.md, "Unknown ranges")."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -16,11 +16,11 @@ class UnknownCause(IntEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class UnknownRange:
-    """A replica cannot vouch for the points of a database from `first` to `last`, even if it has no file there."""
+    """A time range of a database for whose points a replica cannot vouch, even if it has no file there."""
 
     database: Annotated[str, 1]
     first: Annotated[int, 2]
     last: Annotated[int, 3]
     cause: Annotated[UnknownCause, 4]
     digest: Annotated[bytes, 5] = b""
-    """That of the damaged file. The other files of these times may still serve to rebuild one of other series."""
+    """The digest of the damaged file. The other files of these times may still serve to rebuild one of other series."""

@@ -30,25 +30,25 @@ def wider_types(data_type: DataType) -> list[DataType]:
 
 
 def type_for_both(present: DataType | LogicalType, given: DataType | LogicalType) -> DataType | None:
-    """The type to which a series can be widened, so that it takes the values of another type."""
+    """Return the type to which a series can be widened, so that it takes the values of another type."""
     if isinstance(present, LogicalType):
         return None
     return next((wider for wider in wider_types(present) if given is wider or can_widen(given, wider)), None)
 
 
 def widening_advice(present: DataType | LogicalType, given: DataType | LogicalType) -> str:
-    """The end of a message that refuses a value for its type. Empty if no widening would help."""
+    """Return the end of a message that refuses a value for its type. Empty if no widening would help."""
     wider = type_for_both(present, given)
     return "" if wider is None else f"; ALTER TIMESERIES ... SET DATA TYPE {wider.name} widens the series"
 
 
 def may_round(old: DataType, new: DataType) -> bool:
-    """True for the only widening that is not exact for all values."""
+    """Tell whether a widening can round values. Only that from INT64 to DOUBLE can."""
     return old is DataType.INT64 and new is DataType.DOUBLE
 
 
 def former_types(data_type: DataType, props: Properties) -> tuple[DataType, ...]:
-    """The other types in which points of a series may be stored."""
+    """Return the other types in which points of a series may be stored."""
     return NARROWER.get(data_type, ()) if props and WIDENED_FROM in dict(props) else ()
 
 
@@ -72,7 +72,7 @@ def widened_to(series: Measurement, data_type: DataType) -> Measurement:
 
 
 def as_copy(series: Measurement, *, target_can_widen: bool) -> Measurement:
-    """A series as a restore or a pipe creates it. The target cluster may still lack `Feature.WIDENED_SERIES`.
+    """Return a series as a restore or a pipe creates it. The target cluster may still lack `Feature.WIDENED_SERIES`.
 
     All copied points have the present type, so `WIDENED_FROM` only lets writers keep the old one.
     """
@@ -82,7 +82,10 @@ def as_copy(series: Measurement, *, target_can_widen: bool) -> Measurement:
 
 
 def keeping_widening(props: Properties, present: Properties) -> Properties:
-    """New properties of a series, with those of its widening as they are. Without them, points would be lost."""
+    """Return `props` with the widening properties of `present` in place of its own.
+
+    Without those properties, points would be lost.
+    """
     own = (WIDENED_FROM, ROUNDING_WATCH)
     others = [pair for pair in props if pair[0] not in own]
     kept = [pair for pair in present if pair[0] in own]

@@ -25,32 +25,41 @@ _INT64_CHARACTERS = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class WriteRules:
-    """There are four values, at the end of this module. A block names its rules by one byte."""
+    """The rules by which a write converts values and creates series.
+
+    There are four instances, at the end of this module. A block names its rules by one byte.
+    """
 
     refuses_values_alone: bool
-    """A value of a wrong type is refused alone, and the rest of its row is written."""
+    """If true, only the value with a wrong type is refused, and the rest of its row is written."""
     narrows_numbers: bool
-    """A number goes into a series of a narrower type if it fits. pandas makes DOUBLE of whole numbers with gaps."""
+    """If true, a number goes into a series of a narrower type if it fits.
+
+    The reason is that pandas makes DOUBLE of whole numbers with gaps.
+    """
     checks_time_unit: bool
-    """A time that is evidently in a finer unit than the cluster's is refused."""
+    """If true, a time that is evidently in a finer unit than the cluster's is refused."""
     prefers_double: bool
-    """Whole numbers create a DOUBLE series, so that 21 can be followed by 21.5."""
+    """If true, whole numbers create a DOUBLE series, so that 21 can be followed by 21.5."""
     needs_quotes: bool
-    """Only a text in quotes creates a TEXT series."""
+    """If true, only a text in quotes creates a TEXT series."""
     integer_encoding: Encoding | None
     compression: Compression
     rounds_texts: bool = True
-    """A text that is an integer beyond 2^53 may be rounded for a FLOAT or DOUBLE series."""
+    """If true, a text that is an integer beyond 2^53 may be rounded for a FLOAT or DOUBLE series."""
     passes_waiting_expiry: bool = False
-    """An expired row is written while its deletion waits for continuous queries. Only these queries may do that."""
+    """If true, an expired row is written while its deletion waits for continuous queries.
+
+    Only these queries may do that.
+    """
 
     def new_series(self, name: str, data_type: DataType, props: Properties = ()) -> Measurement:
-        """The series that an insert creates."""
+        """Return the definition of the series that an insert creates."""
         own = self.integer_encoding if data_type in (DataType.INT32, DataType.INT64) else None
         return Measurement(name, data_type, own or DEFAULT_ENCODING[data_type], self.compression, props)
 
     def type_of_new(self, values: Sequence[object]) -> DataType | LogicalType:
-        """The type of a new series. Its first value decides, unless DOUBLE would round one of the others."""
+        """Choose the type of a new series. Its first value decides, unless DOUBLE would round one of the others."""
         match values[0]:
             case bool():
                 return DataType.BOOLEAN
@@ -63,7 +72,10 @@ class WriteRules:
         return DataType.TEXT
 
     def value_shown_by(self, text: str, measurement: str) -> object:
-        """What a text stands for if its series does not exist yet. Raises `ValueRefused` if it does not show that."""
+        """Infer the value that a text stands for, when its series does not exist yet.
+
+        Raises `ValueRefused` if the text does not show its type.
+        """
         lowered = text.lower()
         if lowered in ("true", "false"):
             return lowered == "true"
@@ -91,7 +103,8 @@ V2020_WRITES = WriteRules(
     compression=Compression.SNAPPY,
 )
 EXACT_TEXT_WRITES = replace(V2020_WRITES, rounds_texts=False)
-"""From format 4 on, for the texts of our own client. Such a block goes to the leader, but never into the log."""
+"""The rules for the texts of our own client, from format 4 on. Such a block goes to the leader, but never into the log.
+"""
 CURRENT_WRITES = WriteRules(
     refuses_values_alone=True,
     narrows_numbers=False,
@@ -102,10 +115,10 @@ CURRENT_WRITES = WriteRules(
     compression=Compression.LZ4,
 )
 RESULT_WRITES = replace(CURRENT_WRITES, passes_waiting_expiry=True)
-"""From format 5 on, for the results of a continuous query that another one has yet to read."""
+"""The rules for the results of a continuous query that another one has yet to read, from format 5 on."""
 
 
 def _need_int64(values: Sequence[object]) -> bool:
-    """True if all values are whole numbers, and a DOUBLE series would round one of them."""
+    """Tell whether all values are whole numbers, and a DOUBLE series would round one of them."""
     whole = [value for value in values if type(value) is int and -(1 << 63) <= value < 1 << 63]
     return len(whole) == len(values) and max(map(abs, whole)) > EXACT_IN_DOUBLE

@@ -4,14 +4,17 @@ import re
 
 
 def zone_fault(name: str) -> str | None:
-    """The error in a value of the setting `zone`, or None. The empty name stands for the node's address."""
+    """Return what is wrong with a value of the setting `zone`, or None.
+
+    The empty name stands for the node's address.
+    """
     if re.fullmatch(r"[\w.:-]{0,63}", name) is None:
         return "must be at most 63 letters, digits and ._:-"
     return None
 
 
 def zone_of(name: str, ip: str) -> str:
-    """The zone of a node with this setting and address.
+    """Return the zone of a node with this setting and address.
 
     Case does not count. Otherwise "North" and "north" would pass for two rooms, and hide that they fail together.
     """

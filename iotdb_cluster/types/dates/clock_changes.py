@@ -5,13 +5,22 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 LISTED_S = range(-31_536_000, 4_102_444_800)
-"""A list covers the years 1969 to 2099. The default boundary of a continuous query lies in 1969 east of UTC."""
+"""The seconds that a list of clock changes covers: the years 1969 to 2099.
+
+The default boundary of a continuous query lies in 1969 east of UTC.
+"""
 COMPARED_S = range(946_684_800, 2_145_916_800)
-"""The years 2000 to 2037. New versions often correct earlier decades, of which hardly anybody has measurements."""
+"""The seconds in which the rules of zones are compared: the years 2000 to 2037.
+
+New versions often correct earlier decades, of which hardly anybody has measurements.
+"""
 
 
 class ClockChange(NamedTuple):
-    """From `time_s` on, the clocks are `offset_s` ahead of UTC, which includes `summer_s` of daylight saving."""
+    """A change of a zone's clocks.
+
+    From `time_s` on, the clocks are `offset_s` ahead of UTC, which includes `summer_s` of daylight saving.
+    """
 
     time_s: int
     offset_s: int
@@ -29,7 +38,7 @@ class RecordedRules(NamedTuple):
     changes: ClockChanges
 
     def continued_by(self, newer: "RecordedRules") -> "RecordedRules":
-        """These rules before `newer.since_s`, and the newer ones from then on."""
+        """Return these rules before `newer.since_s`, and the newer ones from then on."""
         since_s = max(newer.since_s, LISTED_S.start)
         earlier = [change for change in self.changes if change.time_s < since_s]
         later = [change for change in newer.changes if change.time_s > since_s]
@@ -40,12 +49,12 @@ class RecordedRules(NamedTuple):
 
 
 def change_at(changes: Sequence[ClockChange], time_s: int) -> ClockChange:
-    """The change that is in effect at a time."""
+    """Return the change that is in effect at a time."""
     return changes[max(0, bisect_right(changes, time_s, key=lambda change: change.time_s) - 1)]
 
 
 def differing_times(one: ClockChanges, other: ClockChanges, within_s: range) -> Iterator[range]:
-    """The ranges of seconds in which the clocks of two lists show different times."""
+    """Yield the ranges of seconds in which the clocks of two lists show different times."""
     inner = sorted({change.time_s for change in (*one, *other) if change.time_s in within_s[1:]})
     for start_s, stop_s in zip([within_s.start, *inner], [*inner, within_s.stop], strict=True):
         if start_s < stop_s and change_at(one, start_s).offset_s != change_at(other, start_s).offset_s:

@@ -12,12 +12,12 @@ _SECONDS_END = len("2000-01-01T00:00:00")
 
 
 def from_datetime(value: datetime, precision: Precision) -> int:
-    """The time of a datetime with a zone. What is finer than the precision is cut off."""
+    """Convert a datetime with a zone to a timestamp, rounding down to the precision."""
     return (value - _EPOCH) // _MICROSECOND * precision.per_second // 10**6
 
 
 def datetime_at(time_s: float, zone: tzinfo) -> datetime:
-    """Convert seconds since 1970. Raises `OverflowError` outside of the years 1 to 9999.
+    """Convert seconds since 1970 to a datetime in a zone. Raises `OverflowError` outside of the years 1 to 9999.
 
     `datetime.fromtimestamp` asks the C library, and that of Windows refuses times before 1970.
     """
@@ -25,7 +25,7 @@ def datetime_at(time_s: float, zone: tzinfo) -> datetime:
 
 
 def to_datetime(time: int, zone: tzinfo, precision: Precision) -> tuple[datetime, int]:
-    """The second of a time in a zone, and the rest as a number, because a datetime cannot hold nanoseconds.
+    """Split a timestamp into a datetime of whole seconds and the rest, because a datetime cannot hold nanoseconds.
 
     Raises `OverflowError` outside of the years 1 to 9999.
     """
@@ -34,7 +34,10 @@ def to_datetime(time: int, zone: tzinfo, precision: Precision) -> tuple[datetime
 
 
 def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
-    """None for a time outside of the years 1 to 9999, such as the least one."""
+    """Format a timestamp in ISO 8601, to the second.
+
+    Return None outside of the years 1 to 9999, as for `LEAST_TIME`.
+    """
     try:
         return to_datetime(time, zone, precision)[0].isoformat()
     except OverflowError:
@@ -42,12 +45,12 @@ def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
 
 
 def utc_text(time_ms: int) -> str:
-    """A reading of a clock for a message. SQL takes it as a timestamp."""
+    """Format a clock reading in UTC for a message. SQL accepts the text as a timestamp."""
     return time_text(time_ms, UTC, Precision.MS) or f"{time_ms} ms from 1970"
 
 
 def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
-    """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
+    """Format a timestamp like `time_text`, but with any fraction of a second, so that it can name a single point."""
     whole = time_text(time, zone, precision)
     rest = time % precision.per_second
     if whole is None or not rest:
@@ -56,7 +59,7 @@ def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None
 
 
 def date_number(text: str) -> int:
-    """The stored form of a DATE: `2024-01-31` is 20240131. Raises `ValueError` for any other spelling."""
+    """Return the stored form of a DATE: `2024-01-31` is 20240131. Raises `ValueError` for any other spelling."""
     if not re.fullmatch("[0-9]{4}-[0-9]{2}-[0-9]{2}", text):
         raise ValueError("not a date such as 2024-01-31")
     date.fromisoformat(text)
@@ -64,5 +67,5 @@ def date_number(text: str) -> int:
 
 
 def date_text(number: int) -> str:
-    """The counterpart of `date_number`."""
+    """Format the stored form of a DATE: 20240131 is `2024-01-31`."""
     return f"{number // 10_000:04}-{number // 100 % 100:02}-{number % 100:02}"

@@ -8,7 +8,7 @@ OFFSET_ZONE = re.compile(r"(?i)(?:GMT|UTC)?([-+])(0?[0-9]|1[0-5]):([0-5][0-9])")
 
 
 def fixed_zone(name: str) -> timezone | None:
-    """None for a zone with a name."""
+    """Return the zone for a POSIX offset such as GMT-05:30, or None for a zone with a name."""
     if (offset := OFFSET_ZONE.fullmatch(name)) is None:
         return None
     distance = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
@@ -16,5 +16,5 @@ def fixed_zone(name: str) -> timezone | None:
 
 
 def duckdb_zone(name: str) -> str:
-    """DuckDB counts an offset to the east."""
+    """Convert a zone name for DuckDB, which counts an offset to the east, by flipping the sign of an offset."""
     return name.translate(str.maketrans("+-", "-+")) if OFFSET_ZONE.fullmatch(name) else name

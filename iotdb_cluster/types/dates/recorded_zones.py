@@ -20,7 +20,10 @@ _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
 _SECOND = timedelta(seconds=1)
 _DIGESTS_MAX_COUNT = 16
 _SAMPLE_S = 3 * 86_400
-"""No zone has changed its clocks and changed them back within this time."""
+"""The step in which a zone is searched for clock changes.
+
+No zone has changed its clocks and changed them back within this time.
+"""
 
 
 def newest_rules(name: str, since_s: int) -> RecordedRules:
@@ -29,7 +32,7 @@ def newest_rules(name: str, since_s: int) -> RecordedRules:
 
 @lru_cache(256)
 def changes_of(zone: tzinfo) -> ClockChanges:
-    """The first entry has the state at the start of `LISTED_S`."""
+    """List the clock changes of a zone. The first entry has the state at the start of `LISTED_S`."""
 
     def state_at(time_s: int) -> tuple[timedelta | None, timedelta | None]:
         local = datetime_at(time_s, zone)
@@ -48,13 +51,16 @@ def changes_of(zone: tzinfo) -> ClockChanges:
 
 
 def digests_in_use() -> dict[str, str]:
-    """For the zones that this process has used first. A client that tries all zones must not make a report slow."""
+    """Return the digests of the first few zones that this process has used.
+
+    Their number is limited, because a client that tries all zones must not make a report slow.
+    """
     return {name: digest_of(named_zone(name)) for name in zones_in_use()[:_DIGESTS_MAX_COUNT]}
 
 
 @lru_cache(256)
 def digest_of(zone: tzinfo) -> str:
-    """Equal for two zones whose clocks agree in `COMPARED_S`."""
+    """Return a digest of a zone's rules, which is equal for two zones whose clocks agree in `COMPARED_S`."""
     changes = changes_of(zone)
     offsets = [(COMPARED_S.start, change_at(changes, COMPARED_S.start).offset_s)]
     for time_s, offset_s, _ in changes:

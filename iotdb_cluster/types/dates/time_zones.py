@@ -19,7 +19,7 @@ _MAX_OFFSET_S = 18 * 3600
 
 
 def normalised(zone_id: str) -> str:
-    """The normal form of an id: `Z` for `+00:00`, `GMT+08:00` for `GMT+8`. Raises `RequestError` (403)."""
+    """Return the normal form of an id: `Z` for `+00:00`, `GMT+08:00` for `GMT+8`. Raises `RequestError` (403)."""
     if zone_id in _FIXED:
         return zone_id
     if found := _OFFSET.fullmatch(zone_id):
@@ -33,7 +33,7 @@ def normalised(zone_id: str) -> str:
 
 @lru_cache(256)
 def zone_of(zone_id: str) -> tzinfo:
-    """The zone that a normalised id names."""
+    """Return the zone that a normalised id names."""
     if zone_id in _FIXED:
         return UTC
     if found := _OFFSET.fullmatch(zone_id):
@@ -42,7 +42,10 @@ def zone_of(zone_id: str) -> tzinfo:
 
 
 def has_rules(zone_id: str) -> bool:
-    """False for a fixed offset, which no new version of the rules changes."""
+    """Tell whether an id names a zone with rules.
+
+    A fixed offset has none, so no new version of the rules changes it.
+    """
     return zone_id not in _FIXED and _OFFSET.fullmatch(zone_id) is None
 
 

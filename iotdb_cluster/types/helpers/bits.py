@@ -2,6 +2,6 @@
 
 
 def every_bit(count: int) -> bytes:
-    """A bitmap with `count` bits set. The unused bits of the last byte are 0."""
+    """Return a bitmap with `count` bits set. The unused bits of the last byte are 0."""
     whole, rest = divmod(count, 8)
     return b"\xff" * whole + (bytes((0xFF00 >> rest & 0xFF,)) if rest else b"")

@@ -7,7 +7,7 @@ V = TypeVar("V")
 
 
 class BoundedCache(Generic[K, V]):
-    """Forgets everything when it is full. So `get` costs no more than that of a dictionary, and needs no lock.
+    """A cache that empties itself when it is full. So `get` costs no more than that of a dictionary, and needs no lock.
 
     The caller chooses the unit of `limit` and of sizes. Each thread that puts a value at the same time as another may
     exceed the limit by that value, and by the one that it replaces.

@@ -8,7 +8,7 @@ Key = TypeVar("Key", bound=Hashable)
 
 
 def connected_sets(items: Sequence[T], keys_of: Callable[[T], Iterable[Key]]) -> list[tuple[list[T], set[Key]]]:
-    """As many sets as possible without a common key, each with its keys.
+    """Split items into as many sets as possible such that no two sets share a key. Return each set with its keys.
 
     The items of a set keep their order, and the sets are in the order of their last items.
     """

@@ -8,8 +8,8 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True, order_default=False)
 def value(cls: type[T]) -> type[T]:
-    """Like `dataclass(frozen=True, slots=True)`, but only the type checker refuses changes.
+    """Make a class a hashable dataclass with slots, which only the type checker treats as frozen.
 
-    So creating an object takes a quarter of the time.
+    Creating an object takes a quarter of the time that it takes with `dataclass(frozen=True, slots=True)`.
     """
     return dataclass(slots=True, unsafe_hash=True)(cls)

@@ -24,12 +24,13 @@ class Cost(NamedTuple):
 
     @property
     def work(self) -> int:
-        """Proportional to the CPU time of a hash."""
+        """A number that is proportional to the CPU time of one hash."""
         return self.n * self.r * self.p
 
 
 DEFAULT_COST = Cost(n=2**13, r=8, p=10)
-"""From OWASP's Password Storage Cheat Sheet. Each guess takes 8 MB and about a fifth of a second."""
+"""The scrypt parameters from OWASP's Password Storage Cheat Sheet. Each guess takes 8 MB and about a fifth of a second.
+"""
 OLD_COST = DEFAULT_COST._replace(p=1)
 ROUNDS_MAX_COUNT = 50
 """The largest `p`. Clients give up a login after 2 s, so more would be of no use."""
@@ -45,34 +46,40 @@ _STORED_FORM = re.compile(
 
 
 class Hasher(NamedTuple):
-    """How a node makes new secrets. The simulator replaces the source of salts."""
+    """The cost and the source of salts with which a node hashes new passwords.
+
+    The simulator replaces the source of salts.
+    """
 
     cost: Cost
     random_bytes: Callable[[int], bytes]
 
     def cost_in(self, format_number: int) -> Cost | None:
-        """The cost of new hashes in a cluster of this format. None stands for the stored form without parameters."""
+        """Return the cost of new hashes in a cluster of this format.
+
+        None stands for the stored form without parameters.
+        """
         return self.cost if supports(format_number, Feature.HASH_PARAMETERS) else None
 
     def new_secret(self, password: str, format_number: int) -> str:
-        """A secret with a new salt, in a form that all nodes of a cluster of this format read."""
+        """Hash a password with a new salt, in a form that all nodes of a cluster of this format can read."""
         return hashed(password, self.random_bytes(SALT_BYTES), self.cost_in(format_number))
 
 
 def hashed(password: str, salt: bytes, cost: Cost | None = None) -> str:
-    """The secret of a password. Without `cost`, it has the form that nodes of format 4 read."""
+    """Return the stored hash of a password. Without `cost`, it has the form that nodes of format 4 read."""
     parameters = "" if cost is None else f"n={cost.n},r={cost.r},p={cost.p}$"
     return f"scrypt${parameters}{salt.hex()}${_hash(password, salt, cost or OLD_COST).hex()}"
 
 
 def salt_of(secret: str) -> bytes:
-    """The salt of a secret. Empty if the secret is malformed."""
+    """Return the salt of a secret. Empty if the secret is malformed."""
     parts = _STORED_FORM.fullmatch(secret)
     return b"" if parts is None else bytes.fromhex(parts["salt"])
 
 
 def has_parameters(secret: str) -> bool:
-    """False for the stored form of format 4 and before."""
+    """Tell whether a stored hash names its scrypt parameters. Those of format 4 and before do not."""
     parts = _STORED_FORM.fullmatch(secret)
     return parts is not None and parts["n"] is not None
 
@@ -85,7 +92,7 @@ def cost_of(secret: str) -> Cost:
 
 
 def matches_secret(password: str, secret: str, refusal_cost: Cost | None = None) -> bool:
-    """True if `secret` was made of this password. No password matches an empty or malformed secret.
+    """Tell whether `secret` was made of this password. No password matches an empty or malformed secret.
 
     A wrong password takes at least the time of `refusal_cost`. So the time does not tell whether a user exists, or
     whether the user has an old hash.

@@ -10,7 +10,7 @@ MIB = 1024 * KIB
 GIB = 1024 * MIB
 
 CALL_BYTES = 768 * 1024
-"""The rows in one request of a restore, a merge or a pipe take at most this. It fits the least `frame_max_mb`."""
+"""The maximum size of the rows in one request of a restore, a merge or a pipe. It fits the smallest `frame_max_mb`."""
 
 
 def size_text(size_bytes: int) -> str:

@@ -41,7 +41,10 @@ def below_series(device: str, series: str) -> BelowSeries:
 
 
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
-    """The kind of an error that came without one. None if its receiver need not tell it from others of its code."""
+    """Infer the kind of an error that came without one from its message.
+
+    Return None if the receiver need not tell the error from others with its code.
+    """
     match code:
         case StatusCode.NO_LEADER if message.startswith((f"{SLOT} ", f"{MOVE} ")):
             return ErrorKind.SLOT_MOVED

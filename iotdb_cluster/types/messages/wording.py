@@ -9,12 +9,12 @@ _MOST_WARNINGS = 10
 
 
 def counted(count: int, noun: str) -> str:
-    """`1 slot`, `2 slots`: for nouns with a regular plural."""
+    """Format a count with a noun that has a regular plural: `1 slot`, `2 slots`."""
     return f"{count} {plural(count, noun)}"
 
 
 def plural(count: int, noun: str) -> str:
-    """`slot` or `slots`, for numbers that are formatted otherwise."""
+    """Return the form of a noun that fits the count, `slot` or `slots`, for a number that the caller formats."""
     return noun if count == 1 else f"{noun}s"
 
 
@@ -39,12 +39,12 @@ _UNITS = (
 
 
 def duration_in_words(duration_ms: int) -> str:
-    """`30 milliseconds`, `1 minute 30 seconds`."""
+    """Format a duration in words: `30 milliseconds`, `1 minute 30 seconds`."""
     return " ".join(counted(count, unit.name) for count, unit in _in_units(duration_ms))
 
 
 def duration_literal(duration_ms: int) -> str:
-    """A duration as SQL has it: `30ms`, `1m30s`."""
+    """Format a duration as an SQL literal: `30ms`, `1m30s`."""
     return "".join(f"{count}{unit.symbol}" for count, unit in _in_units(duration_ms))
 
 
@@ -58,7 +58,7 @@ def _in_units(duration_ms: int) -> list[tuple[int, _Unit]]:
 
 
 def warning_text(warnings: Sequence[str]) -> str:
-    """The message of a status that reports success: a line for each warning. Empty without any."""
+    """Return the message of a successful status, with a line for each warning. It is empty without warnings."""
     lines = list(warnings[:_MOST_WARNINGS])
     if len(warnings) > _MOST_WARNINGS:
         lines.append(f"and {len(warnings) - _MOST_WARNINGS:,} more")

@@ -1,1 +1,1 @@
-"""What a node and the processes beside it agree on."""
+"""The names and messages that a node shares with its child processes, such as the gateway."""

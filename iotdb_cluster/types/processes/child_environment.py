@@ -7,10 +7,13 @@ the variables that are listed here.
 from collections.abc import Collection, Mapping
 
 TLS_VARIABLES = ("IOTDB_TLS", "IOTDB_CA_FILE", "IOTDB_CERT_FILE", "IOTDB_KEY_FILE")
-"""The mode, and the paths of the authority, the certificate and its key, with which a client calls nodes."""
+"""The variables for a client's TLS mode, and for the paths of the authority, the certificate and its key."""
 
 CONNECT_TO_VARIABLE = "IOTDB_CONNECT_TO"
-"""Tells a client beside a node where that listens: `HOST:PORT=OTHER_HOST`, separated by commas."""
+"""The variable that tells a client on a node's machine where the node listens.
+
+Its entries are `HOST:PORT=OTHER_HOST`, separated by commas.
+"""
 
 _USER = ("HOME", "LOGNAME", "PATH", "USER")
 _LOCALE = ("GCONV_PATH", "ICU_DATA", "LANG", "LANGUAGE", "LC_*", "LOCALE_ARCHIVE", "LOCPATH", "TZ", "TZDIR")
@@ -31,11 +34,11 @@ INHERITED = (
     *_HOST_NAMES,
     *_MEMORY_AND_THREADS,
 )
-"""A name that ends with `*` stands for all that begin like it."""
+"""The variables that a child inherits. A name that ends with `*` stands for all names with that prefix."""
 
 
 def child_environment(parent: Mapping[str, str], *, also: Collection[str] = ()) -> dict[str, str]:
-    """The variables of a parent that its child inherits. `also` names further ones."""
+    """Return the variables of a parent that its child inherits. `also` names additional ones."""
     prefixes = tuple(name.removesuffix("*") for name in INHERITED if name.endswith("*"))
     names = {*INHERITED, *also}
     return {name: value for name, value in parent.items() if name in names or name.startswith(prefixes)}

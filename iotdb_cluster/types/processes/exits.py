@@ -21,12 +21,15 @@ _CAUSES = {
 
 
 def explain_exit(status: int) -> str:
-    """The words after "exited with", and the cause and remedy if they are known. A negative status is a signal."""
+    """Return the words after "exited with", and the cause and remedy if they are known.
+
+    A negative status is a signal.
+    """
     end = f"signal {-status}." if status < 0 else f"status {status}."
     return f"{end} {_CAUSES[status]}" if status in _CAUSES else end
 
 
 def sql_not_served(status: int) -> str:
-    """For a node whose SQL process has exited before it served."""
+    """Return the message for a node whose SQL process has exited before it began to serve."""
     advice = "" if status in _CAUSES else " See log/standard_sql.log in the node's data directory."
     return f"standard SQL is not served: its process has exited with {explain_exit(status)}{advice}"

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 SETTINGS_VARIABLE = "IOTDB_STANDARD_SQL_SETTINGS"
-"""The process gets the node's settings in this environment variable, as JSON and without the secret ones."""
+"""The environment variable in which the process gets the node's settings, as JSON and without the secret ones."""
 
 SPILL_DIRECTORY = "standard_sql"
-"""In the data directory. Queries that exceed their memory write temporary files there."""
+"""The subdirectory of the data directory to which queries that exceed their memory write temporary files."""
 
 EXIT_IDLE = 0
 """The exit status of a process that has had no connection for some minutes. That is no failure."""
@@ -18,14 +18,19 @@ GSS_REQUEST = 80_877_104
 """The codes with which a client of the port asks for encryption."""
 
 ARROW_OPTION = "iotdb_arrow_results"
-"""With this startup option, a client gets each schema and batch as a CopyData message with Arrow's IPC format."""
+"""The startup option with which a client gets each schema and batch as a CopyData message in Arrow's IPC format."""
 
 STATEMENT_MAX_CHARACTERS = 2_000
-"""The rest of a longer statement is not listed. This limits the memory for the statements of open queries."""
+"""The length at which a statement is cut off in the list of queries.
+
+This limits the memory for the statements of open queries.
+"""
 
 
 class QueryRequest(NamedTuple):
-    """The node asks for the running queries of a user with an id; an empty string matches all. With `kill`, they end.
+    """A node's request to list the running queries with a given user and id, or with `kill` to end them.
+
+    An empty string matches all.
 
     Requests and responses are lines of JSON. A response repeats the `number`.
     """
@@ -58,7 +63,7 @@ def encode_response(number: int, queries: Sequence[PortQuery]) -> bytes:
 
 
 def decode_response(line: bytes) -> tuple[int, list[PortQuery]]:
-    """Raises `ValueError`."""
+    """Decode a response into its number and its queries. Raises `ValueError`."""
     try:
         number, rows = json.loads(line)
         return number, [_checked(PortQuery(*row)) for row in rows]

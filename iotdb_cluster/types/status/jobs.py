@@ -26,11 +26,11 @@ class JobState(IntEnum):
 
     WORKING = 0
     WAITING = 1
-    """It cannot go on, and tries again."""
+    """The job cannot go on, and keeps retrying."""
     STOPPED = 2
-    """It was told to stop. It is missed like a job that was killed."""
+    """The job was told to stop. It is reported as missing, like a job that was killed."""
     FINISHED = 3
-    """It has done all of its work, so no further report is expected."""
+    """The job has done all of its work, so no more reports are expected."""
 
 
 class JobTrouble(StrEnum):
@@ -53,17 +53,17 @@ class JobStatus:
     """One report of a job. It replaces the last one of the same user, `kind` and `name`."""
 
     kind: str
-    """A word, such as `mqtt`."""
+    """The kind of job as one word, such as `mqtt`."""
     name: str
     interval_ms: int
-    """The next report is due after so long."""
+    """The time until the next report is due."""
     state: JobState = JobState.WORKING
     reason: str = ""
     """Why it waits, or has stopped."""
     progress: int | None = None
     """The time up to which its work is done, in the unit of the times of points."""
     counts: tuple[tuple[str, int], ...] = ()
-    """Words with numbers, such as the messages since its start."""
+    """Named counters, such as the number of messages since the job's start."""
     last_fault: Incident | None = None
     """The last error that has cost no data."""
     last_drop: Incident | None = None
@@ -90,12 +90,12 @@ class JobStatus:
             raise ValueRefused(f"a text of a job has at most {TEXT_MAX_CHARACTERS} characters")
 
     def with_safe_texts(self) -> "JobStatus":
-        """The status with its texts cut to their limit, and without characters that a terminal must not get."""
+        """Return the status with its texts cut to their limit, and without characters that a terminal must not get."""
         fault, drop = (each and each._replace(text=safe_text(each.text)) for each in (self.last_fault, self.last_drop))
         return replace(self, name=printable(self.name), reason=safe_text(self.reason), last_fault=fault, last_drop=drop)
 
 
 def safe_text(text: str) -> str:
-    """A text from a client as the meta log may keep it: cut, and escaped."""
+    """Truncate and escape a text from a client, so that the meta log may keep it."""
     shown = printable(text[: TEXT_MAX_CHARACTERS + 1])
     return shown if len(shown) <= TEXT_MAX_CHARACTERS else shown[: TEXT_MAX_CHARACTERS - 3] + "..."

@@ -7,7 +7,7 @@ from enum import IntEnum
 from iotdb_cluster.types.identity import NodeId
 
 LARGE_PROBE_BYTES = 9_300
-"""More than one packet of Ethernet holds, even a jumbo frame of 9,216 bytes."""
+"""The size of a large probe. It exceeds one Ethernet packet, even a jumbo frame of 9,216 bytes."""
 
 
 class Reluctance(IntEnum):
@@ -24,11 +24,11 @@ class DiskSpeed:
     """How long the syncs of a node's log have taken lately."""
 
     usual_ms: int | None = None
-    """None if the node has not synced lately."""
+    """The usual duration of a sync, or None if the node has not synced lately."""
     stall_ms: int = 0
     """A duration that its syncs have reached more than once in the last minutes."""
     is_in_doubt: bool = False
-    """The node needs figures to compare with, so idle nodes test their disks."""
+    """True if the node needs figures to compare with, so idle nodes test their disks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +37,18 @@ class SeriesLoad:
 
     limit_bytes: int
     group_bytes: Mapping[int, int]
-    """By header."""
+    """The memory for the series of each of these groups, by header."""
     move_bytes: Mapping[int, int]
     """The part that each undecided move takes out of these groups, by its number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Links:
-    """The nodes that answered its last probe on both ports, and those that did not. A new member is in neither."""
+    """A node's report on its links, disk and memory.
+
+    `answering` are the nodes that answered its last probe on both ports, and `silent` those that did not. A new member
+    is in neither.
+    """
 
     answering: frozenset[NodeId] = frozenset()
     silent: frozenset[NodeId] = frozenset()
@@ -52,18 +56,24 @@ class Links:
     spare_mb: int | None = None
     """Its free disk beyond twice `disk_reserve_mb`; negative if it has less. None before `Feature.AUTO_GROUPS`."""
     reluctance: Reluctance = Reluctance.NONE
-    """Before `Feature.RELUCTANT_NODES`, a reluctant node clears `should_lead` instead."""
+    """Why the node should not lead. Before `Feature.RELUCTANT_NODES`, a reluctant node clears `should_lead` instead."""
     disk_speed: DiskSpeed | None = None
-    """None before `Feature.RELUCTANT_NODES`."""
+    """The speed of the node's disk. None before `Feature.RELUCTANT_NODES`."""
     spare_series_bytes: int | None = None
     """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""
     is_copying: bool = False
-    """Files of a move have arrived there in its last round. False before `Feature.LINK_PROBES`."""
+    """True if files of a move have arrived at the node in its last round. False before `Feature.LINK_PROBES`."""
     series_load: SeriesLoad | None = None
-    """None before `Feature.NODE_LOADS`."""
+    """The node's memory limit for series, and its use. None before `Feature.NODE_LOADS`."""
     is_stalled: bool = False
-    """It cannot catch up, or cannot take what a change brings to it. False before `Feature.NODE_LOADS`."""
+    """True if the node cannot catch up, or cannot take the data that a change brings to it.
+
+    False before `Feature.NODE_LOADS`.
+    """
     is_splitting: bool = False
-    """It divides files for a move. Releases before 0.9.1 neither send nor read this and the next field."""
+    """True if the node is dividing files for a move.
+
+    Releases before 0.9.1 neither send nor read this and the next field.
+    """
     is_fetching_rest: bool = False
-    """It gets the last files of a fenced move from the node that gave it the bulk."""
+    """True if the node is fetching the last files of a fenced move from the node that gave it the bulk."""

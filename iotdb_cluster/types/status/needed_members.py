@@ -11,7 +11,7 @@ from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 
 
 def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable[Report]) -> str | None:
-    """The name of a group in which a `lost` node votes, and which has no live majority without these nodes.
+    """Return the name of a group in which a `lost` node votes, and which has no live majority without these nodes.
 
     `newest` has the meta log, and `reports` are those of the members that respond. A member counts only for the groups
     of which it shows an undamaged and complete replica.
@@ -38,7 +38,7 @@ def _replica_in(report: Report, header: NodeId | None) -> GroupReport | None:
 
 
 def _voters(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> set[NodeId]:
-    """The voters according to the member that knows most, or else according to the meta log."""
+    """Return the voters according to the member that knows most, or else according to the meta log."""
     if views:
         return set(max(views, key=lambda view: (view.commit_index, view.last_index)).members)
     if header is None:

@@ -11,7 +11,9 @@ REPORTS_REFUSALS = "reports_refusals"
 The gateway sets it. Only the gateway sees lines that do not parse, and knows which collector used a shared session.
 """
 ONLY_WRITES = "only_writes"
-"""Another such key. The login is for a write, so the node lists it as a refused write if it fails.
+"""A key in the configuration of `openSession`.
+
+The login is for a write, so the node lists it as a refused write if it fails.
 
 With an empty user name, it reports a write that came without any login.
 """
@@ -23,7 +25,7 @@ _RETRIED = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class RefusedWrite:
-    """The requests of one user and address that had the same cause."""
+    """The refused requests of one user and address that had the same cause."""
 
     user: str
     address: str
@@ -35,5 +37,8 @@ class RefusedWrite:
 
 
 def is_listed(error: RequestError) -> bool:
-    """False for the errors of an election or a restart. Clients retry those, and the list of problems has the cause."""
+    """Tell whether SHOW REFUSED WRITES lists an error.
+
+    It omits the errors of an election or a restart: clients retry those, and the list of problems has the cause.
+    """
     return error.code not in _RETRIED

@@ -20,7 +20,7 @@ from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 NO_ANSWER_YET = "no answer yet"
 CERTIFICATE_DAYS = "certificate_expiry_days"
 RENEWAL_DAYS = "certificate_renewal_days"
-"""The name of a `Sample`."""
+"""The names of the metric samples for the days until a certificate expires, and until it should be renewed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +44,15 @@ class GroupReport:
     diverged: tuple[NodeId, ...] = ()
     """From the leader that found them: the members that have committed entries which the group has lost, ascending."""
     may_lag_by_move: bool | None = None
-    """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
+    """True if this replica may be behind because it still copies the files of a move into its group. None before 0.4.
+    """
     leaderless_ms: int | None = None
     """The time since the node last found that the group had a leader. None if it has not since its start."""
     is_incomplete: bool = False
-    """True if the replica has given up old files to make room for its copy. It only votes until that has ended."""
+    """True if the replica has deleted old files to free disk space for its copy.
+
+    It only votes until the copy has ended.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +72,7 @@ class MoveReport:
     idle_ms: int | None = None
     """The time since this node saw the move change its state, or worked on its files. None before 0.4."""
     lacks_room: bool = False
-    """The disk of this node is too full to copy the files of the move, or to divide them."""
+    """True if the disk of this node is too full to copy the files of the move, or to divide them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +84,14 @@ class SnapshotReport:
     has_failed: bool = False
     lacks_room: bool = False
     compared_bytes: int = 0
-    """The own files that it has compared with the source's. Until that is done, `total_bytes` is 0."""
+    """The size of the node's own files that it has compared with the source's. Until that is done, `total_bytes` is 0.
+    """
     freed_bytes: int = 0
-    """So much less room than the rest of the copy is enough, because it replaces old files in steps."""
+    """The disk space that the rest of the copy regains, because it replaces old files in steps."""
 
     @property
     def needed_bytes(self) -> int:
-        """The room with which the copy can end."""
+        """The free disk space that the copy needs in order to finish."""
         return self.total_bytes - self.copied_bytes - self.freed_bytes
 
 
@@ -106,13 +111,16 @@ class UnavailableReport:
     """The members that may still have these times. They have not responded, or lag."""
 
     def seen(self, sees: Callable[[str], bool]) -> "UnavailableReport":
-        """The path reveals the name of the database, too."""
+        """Return the report without the database and the file path, unless the user may see the database.
+
+        The path reveals the name of the database, too.
+        """
         return self if sees(self.database) else dataclasses.replace(self, database="", path="")
 
 
 @dataclass(frozen=True, slots=True)
 class DifferenceReport:
-    """The replica of this node and that of `peer` had other points of a database after the same log entry."""
+    """A time range of a database in which this node's replica and that of `peer` differed after the same log entry."""
 
     header: NodeId
     peer: NodeId
@@ -124,7 +132,7 @@ class DifferenceReport:
     peer_points: int
     """The points of each replica in these ranges."""
     is_outvoted: bool = False
-    """A majority of equal replicas differs from this one in some of these ranges."""
+    """True if a majority of equal replicas differs from this one in some of these ranges."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,17 +141,20 @@ class ComparisonReport:
 
     age_s: int
     equal_before: int | None = None
-    """All points before this time were equal. None if all points were."""
+    """The time before which all points were equal, or None if all points were."""
     database: str = ""
     """The database whose points at that time were not compared, or have differed."""
 
 
 @dataclass(frozen=True, slots=True)
 class DatabaseReport:
-    """Where a database is. Sizes count one replica. They are accurate to 10 % or 4 KB, and lag by a second."""
+    """The placement and size of a database.
+
+    Sizes count one replica. They are accurate to 10 % or 4 KB, and lag by a second.
+    """
 
     group_limit: int
-    """The most data groups that it may use."""
+    """The maximum number of data groups that the database may use."""
     region_bytes: dict[NodeId, int]
     """Its size in each of its data groups, by header."""
     moving_bytes: int = 0
@@ -159,7 +170,7 @@ class QueryReport:
     name: str
     is_dropped: bool = False
     is_failing: bool = False
-    """Its last run has failed or left out series, or its creator was dropped."""
+    """True if its last run has failed or left out series, or its creator was dropped."""
     lag_s: float = 0
     """The time since the end of its first pending window that is due."""
     busy_s: float = 0
@@ -183,7 +194,7 @@ class JobReport:
     kind: str
     name: str
     state: str = "working"
-    """By its last report: `working`, `waiting`, `stopped` or `finished`."""
+    """The state in the job's last report: `working`, `waiting`, `stopped` or `finished`."""
     troubles: tuple[str, ...] = ()
     """The values of `JobTrouble` that apply."""
     report_age_s: int = 0
@@ -191,7 +202,7 @@ class JobReport:
     lag_s: int | None = None
     """How far its progress is behind the clock; None if it reports no progress."""
     drop_age_s: int | None = None
-    """None unless it counts as dropping."""
+    """The time since the job last dropped data; None unless it counts as dropping."""
     reason: str = ""
     last_drop: str = ""
 
@@ -206,7 +217,8 @@ class PipeReport:
     name: str
     is_incoming: bool
     lag_s: int = 0
-    """All that the edge had acknowledged so long ago is at the centre."""
+    """The replication lag: everything that the sending cluster had acknowledged this long ago is at the receiving one.
+    """
     interval_s: int = 0
     leaves_out: bool = False
     left_out: str = ""
@@ -220,7 +232,7 @@ class PipeReport:
 
 @dataclass(frozen=True, slots=True)
 class StartFileReport:
-    """A damaged file that only a start reads, such as a segment of the log. Its path names no database."""
+    """A damaged file that the node reads only at its start, such as a log segment. Its path names no database."""
 
     path: str
     rewritten_ms: int | None
@@ -228,10 +240,10 @@ class StartFileReport:
 
 
 class FailureCause(StrEnum):
-    """Why a job waits."""
+    """Why a background job of a replica, such as a compaction, waits."""
 
     PROOF = "proof"
-    """It would have lost or changed points."""
+    """The job would have lost or changed points."""
     MEMORY = "memory"
     """The machine has only its reserve of memory left."""
     DEATHS = "deaths"
@@ -250,7 +262,7 @@ class FailedJobReport:
     cause: str = FailureCause.PROOF.value
     """A value of `FailureCause`."""
     work: str = ""
-    """`compaction`, `ordering` or `summaries`, unless the cause is a proof."""
+    """The kind of job: `compaction`, `ordering` or `summaries`. It is empty if the cause is `FailureCause.PROOF`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,7 +274,7 @@ class ProcessReport:
     exits: int
     """How often it has exited lately."""
     exit_status: int
-    """That of its last exit; negative for a signal."""
+    """The status of its last exit; negative for a signal."""
     has_served: bool
     """False if it did not even start the last time."""
 
@@ -274,15 +286,15 @@ class DiskReport:
     running_sync_ms: int = 0
     """How long the node has been waiting for its disk at this moment."""
     is_slow: bool = False
-    """The disk is far slower than those of a majority, or has not been well for long enough since."""
+    """True if the disk is far slower than those of a majority, or has not been well for long enough since."""
     is_stalling: bool = False
-    """`sync_ms` and `others_sync_ms` are the times of stalls, not of usual syncs."""
+    """True if `sync_ms` and `others_sync_ms` are the times of stalls, not of usual syncs."""
     sync_ms: int = 0
     others_sync_ms: int = 0
     well_ms: int = 0
     """The time since the disk was last seen to be slow."""
     hold_ms: int = 0
-    """The node leads again once `well_ms` has reached this."""
+    """The value that `well_ms` must reach before the node leads again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,7 +303,7 @@ class LinkReport:
 
     round_trip_ms: int = 0
     lost_large_probes: int = 0
-    """So many probes that fill a packet were lost in a row, while small ones passed."""
+    """The number of consecutive packet-sized probes that were lost while small ones passed."""
     append_bytes: int = 0
     append_ms: int = 0
     """The size and the time of an append that has lately been slow."""
@@ -299,7 +311,7 @@ class LinkReport:
 
 @dataclass(frozen=True, slots=True)
 class ReplacementReport:
-    """A node with an empty directory has replaced the member at its address by itself."""
+    """The automatic replacement of a member by a node with an empty directory at the same address."""
 
     address: str
     replaced: NodeId
@@ -332,7 +344,7 @@ class Sample:
     name: str
     labels: dict[str, str]
     value: float
-    """For durations: their sum."""
+    """The value of the metric. For a histogram of durations, it is their sum."""
     counts: tuple[int, ...] = ()
     """For durations: how many are in each bucket of `SECONDS`, and how many are longer."""
 
@@ -355,7 +367,7 @@ class CrowdedPath:
     """A path whose series take much of the memory of all series on a node."""
 
     path: str
-    """Empty if the reader may not see it."""
+    """The path, or an empty string if the reader may not see it."""
     text: str
     """The path as a statement names it."""
     series: int
@@ -375,9 +387,9 @@ class SeriesReport:
     count: int = 0
     size_bytes: int = 0
     limit_bytes: int = 0
-    """0 before 0.7, which has no limit."""
+    """The memory limit for series; 0 before 0.7, which has no limit."""
     crowded_paths: tuple[CrowdedPath, ...] = ()
-    """The largest comes first."""
+    """The paths whose series take the most memory, largest first."""
 
     def seen(self, sees: Callable[[str], bool]) -> "SeriesReport":
         paths = [
@@ -395,11 +407,11 @@ class Report:
     client_port: int
     pid: int
     blind: bool
-    """The node knows no partition table yet."""
+    """True if the node knows no partition table yet."""
     version: str
     cluster_name: str
     cluster_id: str | None
-    """Hexadecimal; None while blind."""
+    """The id of the cluster in hexadecimal; None while blind."""
     table_version: LogIndex | None
     """Index of the meta entry that made the partition table; None while blind."""
     members: tuple[Node, ...] = ()
@@ -430,14 +442,14 @@ class Report:
     """Slots that still have to change their owner."""
     is_stopping: bool = False
     is_removed: bool = False
-    """The node was removed from its cluster, and runs on without groups."""
+    """True if the node was removed from its cluster, and runs on without groups."""
     obstacle: str | None = None
     """What keeps the node from joining, or from having its predecessor removed, with the remedy."""
     start_backlog: str | None = None
     """What the node still has to catch up with since its start, in words. None once it has, and before 0.7."""
     disk_free_bytes: int = 0
     disk_reserve_bytes: int = 0
-    """Below this much free disk the node takes no writes."""
+    """The free disk space below which the node refuses writes."""
     samples: tuple[Sample, ...] = ()
     rpc_port: int = 0
     """The second port for clients; 0 if the node does not serve it."""
@@ -465,7 +477,7 @@ class Report:
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
     links: dict[NodeId, LinkReport] = field(default_factory=dict)
-    """By the node at the other end."""
+    """The measurements of this node's links, by the node at the other end."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. File names are left out: they reveal the names of databases."""
     start_files: tuple[StartFileReport, ...] = ()
@@ -478,7 +490,7 @@ class Report:
     unknown_databases: dict[str, int] = field(default_factory=dict)
     """The databases that a data group holds, but the meta log does not know, with their generations."""
     unknown_database_count: int = 0
-    """How many there are, including those that the reader may not see."""
+    """The number of unknown databases, including those that the reader may not see."""
     awaited_nodes: tuple[Node, ...] = ()
     """The silent nodes for which the first elections after the start wait, although a majority responds."""
     purge_waits_ms: dict[NodeId, int] = field(default_factory=dict)
@@ -494,11 +506,14 @@ class Report:
     name_troubles: tuple[str, ...] = ()
     """The look-ups of other nodes' names that are slow or fail, in words."""
     snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
-    """By the header of the group."""
+    """The snapshots and repairs that this node copies, by the header of the group."""
     unavailable_ranges: tuple[UnavailableReport, ...] = ()
     differences: tuple[DifferenceReport, ...] = ()
     comparisons: dict[NodeId, ComparisonReport] = field(default_factory=dict)
-    """By the header of the group. A replica has none until it has compared all its databases since its start."""
+    """The last comparison of each replica with the other voters, by the header of the group.
+
+    A replica has none until it has compared all its databases since its start.
+    """
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
     """The part of `disk_free_bytes` that the ballast keeps for this node, so that `df` shows it as used."""
@@ -513,7 +528,7 @@ class Report:
     zone: str | None = None
     """The setting `zone`; None before 0.5."""
     zones: dict[NodeId, str] = field(default_factory=dict)
-    """That setting of each member that has one, according to the meta log."""
+    """The setting `zone` of each member that has one, according to the meta log."""
     successors: dict[NodeId, NodeId] = field(default_factory=dict)
     """The members that are being replaced, each with its new node."""
     unconfirmed_replacements: tuple[ReplacementReport, ...] = ()
@@ -545,7 +560,7 @@ class Report:
     undecided_disputes: int = 0
     """The number of the node's notes on disputes that may have lost a side before a person chose one."""
     kept_log_bytes: int = 0
-    """The entries that the node keeps in archives for members that are off or far behind."""
+    """The size of the log entries that the node keeps in archives for members that are off or far behind."""
     needed_series_bytes: int = 0
     """While a change waits for the node's memory: what its series would take afterwards. Otherwise 0."""
     failed_compactions: tuple[FailedJobReport, ...] = ()
@@ -590,7 +605,7 @@ class Report:
         return path or None
 
     def header_of(self, device: str) -> NodeId | None:
-        """The header of the data group of a device; None if it is in no database."""
+        """Return the header of the data group of a device; None if it is in no database."""
         path = self.database_of(device)
         if path is None:
             return None
@@ -600,11 +615,11 @@ class Report:
         return sum(size for header, size in self.group_bytes.items() if node in self.group_members.get(header, ()))
 
     def share_of(self, node: NodeId) -> float:
-        """The part of all data of which a node has a replica."""
+        """Return the fraction of all data of which a node has a replica."""
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
-        """The report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
+        """Return the report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
         names = ("storage_groups", "databases", "buckets", "unknown_databases")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
         kept["unavailable_ranges"] = tuple(each.seen(sees) for each in self.unavailable_ranges)
@@ -641,12 +656,12 @@ def _named_if_seen(report: _OfDatabase, sees: Callable[[str], bool]) -> _OfDatab
 
 
 def group_name(header: NodeId | GroupId | None) -> str:
-    """The name of a group for people: `meta` or `data <header>`."""
+    """Return the name of a group for people: `meta` or `data <header>`."""
     return "meta" if header is None else f"data {header}"
 
 
 def _parser(kind: Any) -> Callable[[Any], Any]:
-    """A function that turns parsed JSON into a value of this type."""
+    """Return a function that turns parsed JSON into a value of this type."""
     if dataclasses.is_dataclass(kind) and isinstance(kind, type):
         fields = {each.name: _parser(each.type) for each in dataclasses.fields(kind)}
         return lambda raw: kind(**{name: fields[name](value) for name, value in raw.items() if name in fields})
