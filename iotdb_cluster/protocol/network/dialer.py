@@ -17,11 +17,14 @@ HEAD_START_S = 0.25
 """The time for one address of a name, before the next one is tried beside it. RFC 8305 advises this value."""
 
 _redirects: dict[str, str] = {}
-"""By `address_text`, the host to connect to instead. Messages and the check of certificates keep the first name."""
+"""The host to connect to in place of each address, by `address_text`.
+
+Messages and the check of certificates keep the first name.
+"""
 
 
 def redirect(hosts: Mapping[str, str]) -> None:
-    """From now on, this process connects to these hosts in place of the addresses that are their keys."""
+    """Make this process connect to these hosts from now on, in place of the addresses that are their keys."""
     _redirects.update(hosts)
 
 
@@ -49,7 +52,10 @@ def _host_for(address: tuple[str, int]) -> str:
 
 
 def _first_to_connect(name: HostName, ips: Sequence[str], port: int, timeout_s: float) -> socket.socket:
-    """An address that does not respond must not use up the time of the others, so the attempts overlap."""
+    """Try the addresses of a name, and return the first socket that connects.
+
+    An address that does not respond must not use up the time of the others, so the attempts overlap.
+    """
     ends_at_s = time.monotonic() + timeout_s
     head_start_s = min(HEAD_START_S, timeout_s / len(ips))
     untried = list(ips)
@@ -89,7 +95,10 @@ def _begin_connect(ip: str, port: int, sockets: ExitStack) -> socket.socket:
 
 
 def _most_telling(errors: Sequence[int], *, has_timed_out: bool) -> int:
-    """A refusal shows that the machine runs. The choice must not depend on the order, or logs would repeat it."""
+    """Choose the error to report after all attempts have failed.
+
+    A refusal shows that the machine runs. The choice must not depend on the order, or logs would repeat it.
+    """
     if errno.ECONNREFUSED in errors:
         return errno.ECONNREFUSED
     return errno.ETIMEDOUT if has_timed_out else max(errors)

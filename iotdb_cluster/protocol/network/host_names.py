@@ -13,32 +13,32 @@ from functools import lru_cache
 from iotdb_cluster.errors import LookUpFailed
 
 FRESH_S = 1.0
-"""A result is used for this long without a new look-up."""
+"""How long a result is used without a new look-up."""
 
 REFRESH_WAIT_S = 0.1
-"""A caller waits this long for a new result before it uses the old one. A nearby name server is faster."""
+"""How long a caller waits for a new result before it uses the old one. A nearby name server is faster."""
 
 OLD_S = 60.0
 OLD_WAIT_S = 1.0
 """The wait if the last result is older than `OLD_S`. The name may well have moved, so a distant server gets time."""
 
 SLOW_S = 2.0
-"""A look-up that takes this long is reported."""
+"""The duration from which a look-up is reported as slow."""
 
 WATCH_S = 10.0
-"""Reports renew a result that is older than this, because a node with open connections looks nothing up."""
+"""The age at which a status report renews a result, because a node with open connections looks nothing up."""
 
 NAMES_MAX_COUNT = 1_024
 
 
 class HostName:
-    """The addresses of one name. Thread-safe; at most one look-up runs at a time."""
+    """The cached addresses of one host name. Thread-safe; at most one look-up runs at a time."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._guard = threading.Lock()
         self._is_idle = threading.Event()
-        """Clear while a look-up runs."""
+        """An event that is set while no look-up runs."""
         self._is_idle.set()
         self._begun_at_s = 0.0
         self._ended_at_s: float | None = None
@@ -50,7 +50,7 @@ class HostName:
         """Those of `_ips` that did not lead to the wanted server at their last attempt."""
 
     def addresses(self, timeout_s: float) -> list[str]:
-        """The addresses in the order in which to try them; raises `LookUpFailed`.
+        """Return the addresses in the order in which to try them; raises `LookUpFailed`.
 
         The first look-up of a name may outlast `timeout_s`. Otherwise a command could never use a slow name server.
         """
@@ -70,7 +70,7 @@ class HostName:
             return sorted(self._ips, key=lambda ip: self._failed_at_s.get(ip, 0.0))
 
     def note_failure(self, ip: str) -> None:
-        """Try the other addresses first from now on."""
+        """Record that an address has failed, so that the other addresses are tried first from now on."""
         with self._guard:
             self._failed_at_s[ip] = time.monotonic()
 
@@ -80,7 +80,7 @@ class HostName:
 
     @property
     def trouble(self) -> str | None:
-        """Describe the last look-up if it has failed or was slow."""
+        """A description of the last look-up if it has failed or was slow, and otherwise None."""
         if self._error is not None:
             fallback = ", so its last known address is used" if self._ips else ""
             return f"the look-up of {self._name} has failed ({self._error}){fallback}"

@@ -10,17 +10,26 @@ from iotdb_cluster.types.identity import Node, address_text, host_to_reach
 from iotdb_cluster.types.processes.child_environment import CONNECT_TO_VARIABLE
 
 MEMBERS_FILE = "members"
-"""The members in the form of `seed_nodes`. It is only a hint, which the node writes again after each start."""
+"""The file in the data directory that lists the members, in the form of `seed_nodes`.
+
+It is only a hint, which the node writes again after each start.
+"""
 
 
 def members_text(members: Iterable[Node]) -> str:
-    """The form of `seed_nodes`. A node that is being replaced may share its address with the new one."""
+    """Format members as a value of `seed_nodes`, with each address once.
+
+    A node that is being replaced may share its address with the new one.
+    """
     by_address = {node.meta_address: SeedNode(node.ip, node.meta_port, node.data_port) for node in members}
     return seed_nodes_text(by_address.values())
 
 
 def known_members(settings: Settings) -> tuple[SeedNode, ...]:
-    """The members that this machine's node has seen last. Until it has been in a cluster, the seed nodes stand in."""
+    """Return the members that this machine's node has seen last.
+
+    Until it has been in a cluster, the seed nodes stand in.
+    """
     try:
         return parse_seed_nodes(Path(settings.data_dir, MEMBERS_FILE).read_text(encoding="utf-8").strip())
     except (OSError, ValueError):
@@ -28,7 +37,10 @@ def known_members(settings: Settings) -> tuple[SeedNode, ...]:
 
 
 def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
-    """False for a new node, and for a copy of another machine's configuration."""
+    """Tell whether a node with this address has run in this data directory.
+
+    That is false for a new node, and for a copy of another machine's configuration.
+    """
     try:
         identity = decode_identity(Path(settings.data_dir, IDENTITY_FILE).read_bytes())
     except (OSError, ClusterError):
@@ -39,7 +51,7 @@ def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
 
 
 def own_redirects(settings: Settings) -> dict[str, str]:
-    """For `dialer.redirect`: the host at which each port of this machine's node listens.
+    """Return the host at which each port of this machine's node listens, for `dialer.redirect`.
 
     `local_ip` is for other machines. Behind NAT, or without a name server, it does not lead a machine to itself.
     """
@@ -51,6 +63,6 @@ def own_redirects(settings: Settings) -> dict[str, str]:
 
 
 def redirect_variables(settings: Settings) -> dict[str, str]:
-    """`own_redirects` as the environment of a process that may not read the configuration."""
+    """Return `own_redirects` as environment variables, for a process that may not read the configuration."""
     entries = [f"{address}={host}" for address, host in own_redirects(settings).items()]
     return {CONNECT_TO_VARIABLE: ",".join(entries)} if entries else {}

@@ -47,7 +47,7 @@ def read_file_loss(reader: PayloadReader) -> FileLoss:
 
 
 def encode_database_changes(changes: DatabaseChanges) -> bytes:
-    """Without losses, these are the bytes of format 6."""
+    """Encode the backlog and the file losses of a database. Without losses, these are the bytes of format 6."""
     return encode_backlog(changes.backlog) + (each(changes.losses, encode_file_loss) if changes.losses else b"")
 
 

@@ -38,7 +38,7 @@ def encode_batch(data_type: DataType, times: Times, values: Values) -> bytes:
 
 
 def decode_batch(data: bytes) -> tuple[DataType, Times, Values]:
-    """Type, times and values of a batch. TEXT values are a list of bytes."""
+    """Decode a batch into its type, times and values. TEXT values are a list of bytes."""
     reader = PayloadReader(data, "batch")
     count = reader.i32()
     data_type = reader.ordinal(DataType, reader.u8())

@@ -38,32 +38,33 @@ _UNTYPED = 255
 _RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
-"""The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
+"""The fields after the name in a column's head: its type, whether it has `present` bits, and the number of properties.
+"""
 _LENGTH = struct.Struct(">i")
 _COUNTS = struct.Struct(">ii")
-"""A layout begins with the numbers of rows and of devices."""
+"""The numbers of rows and of devices, with which a layout begins."""
 _LEAST_BLOCK_BYTES = 32
 _SPARSE = i32(-1)
-"""The heads of a sparse block begin with this, in place of the number of columns."""
+"""The marker with which the heads of a sparse block begin, in place of the number of columns."""
 
 _KEPT_BYTES = 16 * 1024 * 1024
 """The memory of all cached layouts. It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns."""
 _KEPT_LAYOUT_BYTES = 256 * 1024
-"""Larger layouts are not cached."""
+"""The size of the largest layout that is cached."""
 _KEPT_HEADS_BYTES = 8 * 1024 * 1024
 """The memory of the cached heads of columns, in each direction. It holds about 3,000 lists of 10 columns."""
 _OBJECT_BYTES = 64
 """About what a small object takes in a cache, without its characters."""
 
 _ONE_ROW_EACH = np.arange(1, 16_385, dtype=_ENDS).tobytes()
-"""The row ends of a block with one row for each device begin like this."""
+"""The row ends 1, 2, 3 and so on. Those of a block with one row for each device begin like this."""
 
 
 class _ColumnHead(NamedTuple):
     name: str
     data_type: DataType | None
     has_present: bool
-    """`present` bits follow the values."""
+    """True if `present` bits follow the values."""
     props: tuple[tuple[str, str], ...]
     width: int | None
     """The bytes of each value; None for texts."""
@@ -78,7 +79,7 @@ class _Heads(NamedTuple):
     """The heads of `NumberColumns`, or None if some columns have gaps or other types."""
     size_bytes: int
     special_kinds: tuple[CellKind, ...] = ()
-    """Those of a sparse block, which has no `columns`."""
+    """The cell kinds with properties of a sparse block, which has no `columns`."""
 
 
 class _Layout(NamedTuple):
@@ -104,7 +105,7 @@ def encode_block(database: str, block: Block | bytes) -> bytes:
 
 
 def encode_block_list(database: str, blocks: Sequence[Block | bytes]) -> bytes:
-    """Like `encode_block`, for a list of blocks."""
+    """Encode a plan with a list of blocks, like `encode_block`."""
     return _encode_blocks(_BLOCK_LIST + text(database) + i32(len(blocks)), blocks)
 
 
@@ -123,14 +124,17 @@ def _encode_blocks(head: bytes, blocks: Sequence[Block | bytes]) -> bytes:
 
 
 def _parts_in(plan: bytes) -> tuple[Packed, Sequence[Packed]]:
-    """The layout of a valid block plan, with its length, and all its arrays as one. They stay aligned to each other."""
+    """Return the layout of a valid block plan, with its length, and all its arrays as one.
+
+    They stay aligned to each other.
+    """
     begin = len(_BLOCK) + _LENGTH.size + _LENGTH.unpack_from(plan, len(_BLOCK))[0]
     end = begin + _LENGTH.size + _LENGTH.unpack_from(plan, begin)[0]
     return plan[begin:end], (memoryview(plan)[end + -end % ALIGNMENT :],)
 
 
 def _arrays_of(block: Block) -> Sequence[Packed]:
-    """The parts of a block after its layout. Each is aligned."""
+    """Return the parts of a block after its layout. Each is aligned."""
     if type(block.columns) is NumberColumns:
         return [block.times, block.columns.values]
     if isinstance(block.columns, CellList):
@@ -183,17 +187,20 @@ def _encode_sparse_heads(special_kinds: Sequence[CellKind], rules: WriteRules) -
 
 
 def _size_in_cache(encoded: bytes, columns: Sequence[BlockColumn | _ColumnHead]) -> int:
-    """A cache holds the names of columns both encoded and decoded."""
+    """Estimate the memory that the heads of some columns take in a cache.
+
+    A cache holds the names of columns both encoded and decoded.
+    """
     return 2 * len(encoded) + _OBJECT_BYTES * (4 + sum([4 + 3 * len(column.props) for column in columns]))
 
 
 def encode_positions(rows: Sequence[int]) -> bytes:
-    """Positions of rows in a block."""
+    """Encode the positions of rows in a block."""
     return np.array(rows, _ENDS).tobytes()
 
 
 def decode_positions(data: bytes) -> list[int]:
-    """The counterpart of `encode_positions`; raises `MalformedInput`."""
+    """Decode the bytes of `encode_positions`; raises `MalformedInput`."""
     if len(data) % _ENDS.itemsize:
         raise MalformedInput(f"positions of rows in {len(data)} bytes")
     positions: list[int] = np.frombuffer(data, _ENDS).tolist()
@@ -248,7 +255,7 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
 
 
 def _end_of_texts(data: memoryview, begin: int, name: str, rows: int) -> int:
-    """Where a column of texts ends. It has the end offsets of the texts, followed by the texts."""
+    """Return where a column of texts ends. It has the end offsets of the texts, followed by the texts."""
     end = begin + 4 * rows
     if end > len(data):
         return end
@@ -312,7 +319,7 @@ def _read_sparse_heads(reader: PayloadReader) -> _Heads:
 
 
 def _read_rules(reader: PayloadReader, *, has_types: bool) -> WriteRules:
-    """Read the end of the heads."""
+    """Read the write rules, with which the heads end."""
     number = reader.u8()
     if number >= len(_RULES) or (has_types and not _RULES[number].rounds_texts):
         raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")

@@ -9,21 +9,27 @@ from iotdb_cluster.types.block import CellKind, CellList, Packed
 from iotdb_cluster.types.schema import DataType
 
 ALIGNMENT = 8
-"""Numbers are read in place. That is fastest if their offset is a multiple of their width."""
+"""The alignment of a block's arrays, in bytes.
+
+Numbers are read in place. That is fastest if their offset is a multiple of their width.
+"""
 
 _WHAT = "sparse block"
 _BETWEEN_NAMES = b"\xff"
-"""UTF-8 never has this byte. A name is not checked before its series is created, so it may have any other."""
+"""The separator of measurement names.
+
+UTF-8 never has this byte. A name is not checked before its series is created, so it may have any other.
+"""
 
 
 def arrays_of_cells(cells: CellList) -> list[Packed]:
-    """The caller aligns each of them."""
+    """Return the arrays of a sparse block in their encoded order. The caller aligns each of them."""
     names = blob(_BETWEEN_NAMES.join(map(str.encode, cells.names)))
     return [cells.ends, cells.values, cells.name_of, cells.kind_of, names, cells.texts]
 
 
 def read_cells(reader: PayloadReader, rows: int, special_kinds: tuple[CellKind, ...]) -> CellList:
-    """Read the values of so many rows, at least one; raises `MalformedInput`."""
+    """Read the values of `rows` rows, at least one; raises `MalformedInput`."""
     ends = _aligned(reader, 4 * rows)
     count = int.from_bytes(ends[-4:], "little", signed=True)
     if count < rows:
@@ -43,7 +49,10 @@ def _aligned(reader: PayloadReader, size: int) -> memoryview:
 
 
 def _names_in(data: bytes, value_count: int) -> tuple[str, ...]:
-    """The names are counted first, because a short one takes 30 times its bytes when it is decoded."""
+    """Decode the measurement names of a sparse block.
+
+    The names are counted first, because a short one takes 30 times its bytes when it is decoded.
+    """
     if (count := data.count(_BETWEEN_NAMES) + 1) > value_count:
         raise MalformedInput(f"{_WHAT}: {count} measurements for {value_count} values")
     try:
@@ -53,7 +62,7 @@ def _names_in(data: bytes, value_count: int) -> tuple[str, ...]:
 
 
 def _text_bytes(values: Packed, layout: CellLayout, max_bytes: int) -> int:
-    """The size of all texts."""
+    """Return the size of all texts."""
     if DataType.TEXT not in layout.positions:
         return 0
     sizes = np.frombuffer(values, "<u8")[layout.positions[DataType.TEXT]]

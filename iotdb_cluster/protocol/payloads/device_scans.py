@@ -27,7 +27,7 @@ _CACHED_CHARACTERS = 1 << 20
 
 
 def encode_scan(scan: DeviceScan) -> bytes:
-    """All but `readable`, which no client may choose."""
+    """Encode all fields of a scan except `readable`, which no client may choose."""
     parts = [
         text("\n".join(scan.devices)),
         _optional(scan.measurements, lambda names: each(sorted(names), text)),
@@ -61,7 +61,7 @@ def _encode_partial(wanted: Partial) -> bytes:
 
 
 def decode_scan(data: bytes) -> DeviceScan:
-    """Raises `MalformedInput`. The values are not checked yet."""
+    """Decode a scan of devices. Raises `MalformedInput`. The values are not checked yet."""
     return read_all(_read_scan, "scan of devices", data)
 
 
@@ -81,12 +81,15 @@ def _read_scan(reader: PayloadReader) -> DeviceScan:
 
 
 def _split(lines: str) -> tuple[str, ...]:
-    """One string too many is enough for the refusal of the request."""
+    """Split a text into device paths. It stops at one more than the limit, which is enough to refuse the request."""
     return tuple(lines.split("\n", SCAN_MAX_DEVICES))
 
 
 _split_again = lru_cache(8)(_split)
-"""Clients repeat their devices. Strings keep their hashes, so the same objects make all later lookups faster."""
+"""A cached `_split`.
+
+Clients repeat their devices. Strings keep their hashes, so the same objects make all later lookups faster.
+"""
 
 
 def _read_test(reader: PayloadReader) -> MeasurementTest:

@@ -17,7 +17,10 @@ from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 _ALIGNMENT = 8
-"""Arrays are used in place. Arrow needs their offsets to be multiples of the width of their numbers."""
+"""The alignment of arrays in a page, in bytes.
+
+Arrays are used in place. Arrow needs their offsets to be multiples of the width of their numbers.
+"""
 
 
 def encode_devices(devices: Devices) -> bytes:
@@ -30,7 +33,7 @@ def encode_devices(devices: Devices) -> bytes:
 
 
 def decode_devices(data: bytes) -> Devices:
-    """Raises `MalformedInput`."""
+    """Decode a list of devices with their kinds. Raises `MalformedInput`."""
     return read_all(_read_devices, "devices", data)
 
 
@@ -68,7 +71,7 @@ def encode_page(page: DevicePage) -> bytes:
 
 
 def decode_page(data: bytes) -> DevicePage:
-    """Raises `MalformedInput`. Arrays of numbers share the memory of `data`."""
+    """Decode a page of rows of devices. Raises `MalformedInput`. Arrays of numbers share the memory of `data`."""
     return read_all(_read_page, "page of devices", data)
 
 

@@ -7,7 +7,7 @@ from typing import Annotated
 from iotdb_cluster.types.pipes import RangeDigest
 
 LISTED_VALUES = 256
-"""A `ValuePage` has at most so many values."""
+"""The maximum number of values in a `ValuePage`."""
 
 EXCESS_MODULUS = 1 << 63
 
@@ -37,7 +37,10 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class DisputeRequest:
-    """All actions but `LIST` concern a time range of a database in one data group."""
+    """A request of `iotdb-cluster resolve` to one node.
+
+    All actions but `LIST` concern a time range of a database in one data group.
+    """
 
     action: Annotated[Action, 1]
     group: Annotated[int, 2] = 0
@@ -46,7 +49,7 @@ class DisputeRequest:
     last: Annotated[int, 5] = 0
     device: Annotated[str, 6] = ""
     measurement: Annotated[str, 7] = ""
-    """Both are empty for all series."""
+    """The series that the request concerns. Device and measurement are both empty for all series."""
     resume: Annotated[Position, 8] = Position()
     source: Annotated[int, 9] = 0
 
@@ -66,9 +69,9 @@ class ListedDifference:
     first: Annotated[int, 3]
     last: Annotated[int, 4]
     is_outvoted: Annotated[bool, 5]
-    """The replica that lists the difference is outvoted there."""
+    """True if the replica that lists the difference is outvoted there."""
     excess: Annotated[int, 6]
-    """Its checksum minus that of the peer, modulo `EXCESS_MODULUS`."""
+    """The checksum of the listing replica minus that of the peer, modulo `EXCESS_MODULUS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +107,7 @@ class ListedDigest:
     measurement: Annotated[str, 2]
     points: Annotated[int, 3]
     checksum: Annotated[int, 4]
-    """Its 64 bits as a signed number."""
+    """The 64 bits of the checksum as a signed number."""
     first: Annotated[int, 5]
     last: Annotated[int, 6]
 
@@ -123,7 +126,7 @@ class DigestPage:
 
     digests: Annotated[tuple[ListedDigest, ...], 1]
     resume: Annotated[Position, 2] = Position()
-    """Its device is empty on the last page."""
+    """The position at which the next page begins. Its device is empty on the last page."""
     devices_left: Annotated[int, 3] = 0
 
 

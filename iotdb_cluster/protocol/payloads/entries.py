@@ -25,7 +25,7 @@ def _header(data: bytes) -> tuple[int, int, int, int, int]:
 
 
 def encode_chain(prev: EntryId, entries: Sequence[Entry]) -> list[bytes]:
-    """The entries of an append, which follow `prev`."""
+    """Encode the entries of an append, which follow `prev`."""
     return [
         HEADER.pack(entry.kind, before.index, before.term, entry.index, entry.term) + entry.body
         for before, entry in zip([prev, *(each.id for each in entries)], entries, strict=False)
@@ -33,7 +33,7 @@ def encode_chain(prev: EntryId, entries: Sequence[Entry]) -> list[bytes]:
 
 
 def decode_chain(entries: Sequence[bytes]) -> tuple[EntryId, tuple[Entry, ...]]:
-    """The entries of an append, and the id of the entry before them.
+    """Decode the entries of an append, and return the id of the entry before them together with the entries.
 
     Raise `MalformedInput` unless each follows the one before it: an append is accepted or refused as a whole.
     """

@@ -14,7 +14,10 @@ _KIND = PlanKind.OF_GENERATIONS.to_bytes()
 
 
 def of_generations(generations: Named, plan: bytes) -> bytes:
-    """A plan that has an effect only on these generations. Without any, it keeps its bytes of format 4."""
+    """Wrap an encoded plan so that it has an effect only on these generations.
+
+    Without any, the plan keeps its bytes of format 4.
+    """
     if not generations:
         return plan
     count = len(generations)
@@ -22,7 +25,10 @@ def of_generations(generations: Named, plan: bytes) -> bytes:
 
 
 def named_generations(data: bytes) -> tuple[Named, int]:
-    """The generations of `of_generations`, and the offset of its plan. Raises `MalformedInput`."""
+    """Read the header that `of_generations` has added, and return its generations and the offset of the plan.
+
+    Raises `MalformedInput`.
+    """
     if data[:1] != _KIND:
         return (), 0
     try:

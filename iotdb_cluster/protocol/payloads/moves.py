@@ -61,7 +61,7 @@ class MetaStep(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """INTEND: move these slots from one group to another."""
+    """An INTEND step of the meta log, which starts a move of these slots from one group to another."""
 
     source: GroupId
     target: GroupId
@@ -70,7 +70,7 @@ class Intent:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """Any other step of the meta log. Only ENDED has a `group`."""
+    """A step of a move in the meta log, other than INTEND. Only ENDED has a `group`."""
 
     step: MetaStep
     move: int
@@ -79,7 +79,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class GroupStep:
-    """A step in a data group's log.
+    """A step of a move in a data group's log.
 
     Only an install has the last three fields. `fence_index` is the index of the fence in the source's log: the files
     are complete up to there. `content` is the manifest that the source's store has written. From format 9 on, it has
@@ -123,7 +123,7 @@ def step_payload(step: GroupStep) -> Payload:
 
 
 def read_step(body: bytes) -> GroupStep:
-    """The body of a MOVE_STEP entry in a data group's log."""
+    """Decode the body of a MOVE_STEP entry in a data group's log."""
     return read_all(_read_step, "MOVE_STEP", body)
 
 
@@ -137,7 +137,7 @@ def _read_step(reader: PayloadReader) -> GroupStep:
 
 
 def install_in(kind: int, body: bytes) -> bool:
-    """True if an entry of a data group is the install of a move. Only the first byte is read."""
+    """Tell whether an entry of a data group is the install of a move. Only the first byte is read."""
     return kind == EntryKind.MOVE_STEP and body[:1] in _INSTALL_BYTES
 
 
@@ -147,19 +147,22 @@ def adoption_payload(adoption: Adoption) -> Payload:
 
 
 def read_adoption(body: bytes) -> Adoption:
-    """The body of a SPREAD entry in a data group's log."""
+    """Decode the body of a SPREAD entry in a data group's log."""
     return read_all(lambda it: Adoption(it.i32(), it.each(it.text, 4), read_slots(it)), "SPREAD", body)
 
 
 def in_slots(slots: Sequence[Slot], plan: bytes) -> bytes:
-    """A plan that has an effect only if its group serves these slots. Only those of spread databases are named."""
+    """Wrap an encoded plan so that it has an effect only if its group serves these slots.
+
+    Only the slots of spread databases are named.
+    """
     if not slots or max(slots) < SLOT_COUNT:
         return plan
     return PlanKind.IN_SLOTS.to_bytes() + encode_slots([slot for slot in slots if slot >= SLOT_COUNT]) + plan
 
 
 def named_slots(data: bytes) -> tuple[tuple[Slot, ...], bytes]:
-    """The slots and the plan of `in_slots`."""
+    """Split the bytes of `in_slots` into the slots and the plan."""
     if not data or data[0] != PlanKind.IN_SLOTS:
         return (), data
     reader = PayloadReader(data, "plan", 1)
@@ -167,7 +170,7 @@ def named_slots(data: bytes) -> tuple[tuple[Slot, ...], bytes]:
 
 
 def encode_book(book: MoveBook) -> bytes:
-    """`i64 newest | records`, in the order of their numbers."""
+    """Encode the state of all moves as `i64 newest | records`, with the records in the order of their numbers."""
 
     def encode_record(record: MoveRecord) -> bytes:
         move = record.move
@@ -189,7 +192,7 @@ def read_book(reader: PayloadReader) -> MoveBook:
 
 
 def encode_group_slots(slots: GroupSlots) -> bytes:
-    """`u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending.
+    """Encode a group's slot states as `u8 0 | runs (i32 first | i32 count | u8 held | i64 move | u8 step)`, ascending.
 
     With spread databases it begins with 1 instead, and ends with their paths.
     """
@@ -220,7 +223,7 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
 
 
 def encode_slots(slots: Iterable[Slot]) -> bytes:
-    """Runs of `i32 first | i32 count`, ascending."""
+    """Encode slots as runs of `i32 first | i32 count`, ascending."""
     # Within a run, the difference between a slot and its position is constant.
     runs = [list(run) for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])]
     return pairs([(run[0][1], len(run)) for run in runs])

@@ -10,7 +10,7 @@ LEAST_BYTES = 16
 
 
 def encode_node(node: Node) -> bytes:
-    """`str ip | i32 metaPort | i32 nodeIdentifier | i32 dataPort`."""
+    """Encode a node as `str ip | i32 metaPort | i32 nodeIdentifier | i32 dataPort`."""
     return text(node.ip) + _NUMBERS.pack(node.meta_port, node.identifier, node.data_port)
 
 

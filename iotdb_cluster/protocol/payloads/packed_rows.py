@@ -22,7 +22,7 @@ from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.schema import DataType
 
 CELLS_MAX = 1 << 20
-"""The most rows times columns. A few bytes can stand for any number of them, so the reader checks this first."""
+"""The maximum of rows times columns. A few bytes can stand for any number of them, so the reader checks this first."""
 UNPACKED_MAX_BYTES = 64 * MIB
 NAMES_MAX = 4_000_000
 
@@ -33,7 +33,7 @@ _ARRAYS_OF_COLUMN = 3
 
 
 def compressed(data: bytes) -> bytes:
-    """With a checksum, because a link need not have TLS, and that of TCP is weak."""
+    """Compress bytes and add a checksum, because a link need not have TLS, and the checksum of TCP is weak."""
     return i32(len(data)) + _checksum_of(data) + blob(pa.compress(data, _CODEC, asbytes=True) if data else b"")
 
 
@@ -55,7 +55,10 @@ def _checksum_of(data: bytes) -> bytes:
 
 
 def encode_names(names: Sequence[str]) -> bytes:
-    """No path contains a line break. This is shorter than a length for each name, also when it is compressed."""
+    """Encode names as one text with a line for each.
+
+    No path contains a line break. This is shorter than a length for each name, also when it is compressed.
+    """
     return text("".join([f"{name}\n" for name in names]))
 
 
@@ -94,7 +97,7 @@ def pack_rows(rows: DeviceRows) -> bytes:
 
 
 def unpack_rows(data: bytes) -> DeviceRows:
-    """Raises `MalformedInput`."""
+    """Decode the bytes of `pack_rows`. Raises `MalformedInput`."""
     return read_all(_read_rows, "packed rows", read_all(read_compressed, "packed rows", data))
 
 

@@ -18,7 +18,7 @@ from iotdb_cluster.types.unknown_ranges import UnknownRange
 R = TypeVar("R")
 
 PAGED_OFFER = b"periods\n"
-"""The extension of a data snapshot begins with this if an `OfferHead` follows. Otherwise it is a whole manifest."""
+"""The prefix of a data snapshot's extension if an `OfferHead` follows. Otherwise the extension is a whole manifest."""
 
 _CHECKSUM = struct.Struct(">QQ")
 
@@ -50,23 +50,26 @@ class DisputedRange:
 
 @dataclass(frozen=True, slots=True)
 class OfferHead:
-    """An offer of a store or of a move. Its size follows the schema, but not the history."""
+    """The first message with which a node offers a store or a move for copying.
+
+    Its size grows with the schema, but not with the history.
+    """
 
     number: Annotated[int, 1]
-    """It is random, so that no offer after a restart is taken for this one."""
+    """The id of the offer. It is random, so that no offer after a restart is taken for this one."""
     node: Annotated[bytes, 2]
     directory: Annotated[str, 3]
     """The store's directory at that node, for `readFile`."""
     manifest: Annotated[bytes, 4]
-    """The manifest with all but its files."""
+    """The store's manifest without its files."""
     widened: Annotated[tuple[WideSeries, ...], 5] = ()
     """For a move, whose bulk comes without series: those that its checksums count in a wider type."""
     marks: Annotated[tuple[HistoryMark, ...], 6] = ()
-    """For a move: at most nine for each database."""
+    """For a move: digests of the history, at most nine for each database."""
     log_bytes: Annotated[int, 7] = 0
     """For a snapshot: the size of the entries that the leader can send instead, or 0. `Feature.DECLINED_COPIES`."""
     unknown: Annotated[tuple[UnknownRange, ...], 8] = ()
-    """The time ranges for which the node is no source. They need `Feature.UNKNOWN_RANGES`."""
+    """The time ranges that must not be copied from this node. They need `Feature.UNKNOWN_RANGES`."""
     disputed: Annotated[tuple[DisputedRange, ...], 9] = ()
     """For a store: the time ranges in which replicas were found to differ. They need `Feature.DISPUTE_VERDICTS`."""
 
@@ -81,7 +84,7 @@ class Detail(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class PeriodsRequest:
-    """Asks an offer for the periods of a database that begin from `first` to `last`."""
+    """A request to an offer for the periods of a database that begin from `first` to `last`."""
 
     offer: Annotated[int, 1]
     database: Annotated[str, 2]
@@ -89,7 +92,8 @@ class PeriodsRequest:
     last: Annotated[int, 4]
     detail: Annotated[Detail, 5]
     withdraws: Annotated[bool, 6] = False
-    """The caller has finished, so the offer ends. Releases before 0.9.1 ignore this, and let the offer expire."""
+    """True if the caller has finished, so the offer ends. Releases before 0.9.1 ignore this, and let the offer expire.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,19 +137,22 @@ class DisputedTimes:
 
 @dataclass(frozen=True, slots=True)
 class PresentRequest:
-    """Asks a replica for the periods of a database from a time on, once it has applied the entry `at_least`."""
+    """A request for the periods of a database from a time on, once the replica has applied the entry `at_least`."""
 
     database: Annotated[str, 1]
     first: Annotated[int, 2]
     at_least: Annotated[int, 3]
     disputed: Annotated[tuple[DisputedTimes, ...], 4] = ()
-    """The caller has found other points at these times. The replica saves that before it responds."""
+    """The time ranges in which the caller has found different points. The replica saves that before it responds."""
     last: Annotated[int, 5] = GREATEST_TIME
     is_exact: Annotated[bool, 6] = False
     """From format 10 on: the response has one period from `first` to `last`. The replica reads its files for that."""
 
     def disputed_spans(self) -> list[MarkedSpan]:
-        """Raise `MalformedInput`."""
+        """Return the disputed time ranges as spans.
+
+        Raises `MalformedInput` if there are too many, or one is impossible.
+        """
         if len(self.disputed) > SPANS_MAX or any(times.first > times.last for times in self.disputed):
             raise MalformedInput("a comparison disputes too many time ranges, or an impossible one")
         return [MarkedSpan(times.first, times.last) for times in self.disputed]
@@ -164,5 +171,5 @@ class PresentPage:
 
 
 def decode_message(message_class: type[R], data: bytes) -> R:
-    """Raises `MalformedInput`."""
+    """Decode a record of this class that takes up all of `data`. Raises `MalformedInput`."""
     return read_all(partial(read_record, message_class), message_class.__name__, data)

@@ -122,7 +122,7 @@ def encode_schema(schema: PipeSchema) -> bytes:
 
 
 def schema_digest(schema: PipeSchema) -> bytes:
-    """Equal for equal schemas, however their devices are ordered and shared."""
+    """Return a digest that is equal for equal schemas, however their devices are ordered and shared."""
     return blake2b(_schema_bytes(schema), digest_size=16).digest()
 
 

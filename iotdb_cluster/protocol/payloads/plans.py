@@ -38,7 +38,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 _WHAT = "plan"
 _NO_TTL = -1
 _KINDS = {int(kind): kind for kind in PlanKind}
-"""Calling an enum takes ten times as long as a look-up."""
+"""The plan kinds by number. Calling an enum takes ten times as long as a look-up."""
 
 
 def encode_plan(plan: Plan) -> bytes:
@@ -98,12 +98,12 @@ def decode_plan(data: bytes, offset: int = 0) -> Plan:
 
 
 def read_plan(reader: PayloadReader) -> Plan:
-    """A plan within a payload."""
+    """Read a plan within a payload."""
     return _READERS[_read_kind(reader)](reader)
 
 
 def target_of(data: bytes) -> tuple[PlanKind, str]:
-    """The kind of a plan, and its device or path. The rest is not decoded.
+    """Return the kind of a plan, and its device or path. The rest is not decoded.
 
     Raises `MalformedInput`, also for an insert without a device.
     """
@@ -118,7 +118,7 @@ def target_of(data: bytes) -> tuple[PlanKind, str]:
 
 
 def stored_plan(data: bytes) -> bytes:
-    """The same plan with its paths in stored form. Other clients may quote names, as IoTDB 0.10 does."""
+    """Return the same plan with its paths in stored form. Other clients may quote names, as IoTDB 0.10 does."""
     plan = decode_plan(data)
     stored = with_stored_names(plan, stored_path)
     return data if stored is plan else encode_plan(stored)
@@ -228,7 +228,7 @@ def _read_measurement(reader: PayloadReader) -> Measurement:
 
 
 def _read_storage(reader: PayloadReader) -> tuple[DataType, Encoding, Compression]:
-    """How the values of a series are stored."""
+    """Read the type, the encoding and the compression of a series."""
     data_type = reader.ordinal(DataType, reader.u8())
     return data_type, reader.ordinal(Encoding, reader.u8()), reader.ordinal(Compression, reader.u8())
 
@@ -254,7 +254,7 @@ def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
 
 
 def _encode_expire(plan: ExpirePlan) -> bytes:
-    """Use the oldest kind that can hold the plan."""
+    """Encode an expiry with the oldest plan kind that can hold it."""
     head = text(plan.path) + i64(plan.until)
     if plan.number or plan.allows_exceptions:
         kind = PlanKind.EXPIRE_WITH_EXCEPTIONS if plan.allows_exceptions else PlanKind.EXPIRE_IN_PART
@@ -277,7 +277,7 @@ def _read_expire(reader: PayloadReader, *, allows_exceptions: bool = False) -> E
 
 
 def encode_path_times(pairs: Sequence[tuple[str, int]]) -> bytes:
-    """`i32 n | (str path, i64 time)[n]`."""
+    """Encode pairs of a path and a time as `i32 n | (str path, i64 time)[n]`."""
     return each(pairs, lambda pair: text(pair[0]) + i64(pair[1]))
 
 

@@ -56,7 +56,7 @@ class PayloadReader:
         return self.data[at : self.at]
 
     def view(self, width: int) -> memoryview:
-        """Like `take` without a copy. The view keeps the whole payload in memory."""
+        """Take bytes like `take`, but without a copy. The view keeps the whole payload in memory."""
         at = self.skip(width)
         return memoryview(self.data)[at : self.at]
 
@@ -84,7 +84,7 @@ class PayloadReader:
         return number
 
     def boolean(self) -> bool:
-        """One byte. As in IoTDB 0.10, every value except 1 is false."""
+        """Read one byte. As in IoTDB 0.10, every value except 1 is false."""
         return self.u8() == 1
 
     def ordinal(self, enum: type[Ordinal], number: int) -> Ordinal:
@@ -94,18 +94,18 @@ class PayloadReader:
             raise MalformedInput(f"{self.what}: unknown {enum.__name__} {number}") from None
 
     def count(self, least_bytes: int) -> int:
-        """The number of elements that follow, each of at least `least_bytes` bytes."""
+        """Read the number of elements that follow, each of at least `least_bytes` bytes."""
         count: int = _I32.unpack_from(self.data, self.skip(4))[0]
         if count < 0 or count * least_bytes > self.end - self.at:
             raise MalformedInput(f"{self.what}: {count} elements in {self.end - self.at} bytes at {self.at}")
         return count
 
     def each(self, read: Callable[[], T], least_bytes: int) -> tuple[T, ...]:
-        """An i32 count, then the elements."""
+        """Read an i32 count, then the elements."""
         return tuple([read() for _ in range(self.count(least_bytes))])
 
     def pairs(self) -> list[tuple[int, int]]:
-        """An i32 count, then pairs of i32."""
+        """Read an i32 count, then pairs of i32."""
         numbers = self.i32s(2 * self.count(8))
         return list(zip(numbers[::2], numbers[1::2], strict=True))
 
@@ -115,7 +115,7 @@ class PayloadReader:
         return value
 
     def blob(self) -> bytes:
-        """An i32 length, then bytes. Not built on `take`, because every block comes through here."""
+        """Read an i32 length, then bytes. Not built on `take`, because every block comes through here."""
         start = self.at + 4
         if start > self.end:
             raise self._cut_off(self.at, 4)
@@ -126,14 +126,17 @@ class PayloadReader:
         return self.data[start:end]
 
     def text(self) -> str:
-        """An i32 length, then UTF-8."""
+        """Read an i32 length, then UTF-8."""
         try:
             return self.blob().decode()
         except UnicodeDecodeError as error:
             raise self._not_utf8(self.at) from error
 
     def texts(self, count: int) -> tuple[str | None, ...]:
-        """`count` texts, or None for a length of -1. Not built on `text`, because every insert comes through here."""
+        """Read `count` texts, with None for a length of -1.
+
+        Not built on `text`, because every insert comes through here.
+        """
         read: list[str | None] = []
         data, at = self.data, self.at
         try:
@@ -193,36 +196,36 @@ def i64(number: int) -> bytes:
 
 
 def f32(number: float) -> bytes:
-    """A float of 4 bytes, with IoTDB 0.10's only form of NaN."""
+    """Encode a float of 4 bytes, with IoTDB 0.10's only form of NaN."""
     return _F32.pack(number) if not math.isnan(number) else _NAN_F32
 
 
 def f64(number: float) -> bytes:
-    """A float of 8 bytes, with IoTDB 0.10's only form of NaN."""
+    """Encode a float of 8 bytes, with IoTDB 0.10's only form of NaN."""
     return _F64.pack(number) if not math.isnan(number) else _NAN_F64
 
 
 def blob(value: bytes) -> bytes:
-    """An i32 length, then bytes."""
+    """Encode bytes after their length, an i32."""
     return _I32.pack(len(value)) + value
 
 
 def text(value: str) -> bytes:
-    """An i32 length, then UTF-8."""
+    """Encode a text as UTF-8 after its length, an i32."""
     data = value.encode()
     return _I32.pack(len(data)) + data
 
 
 def each(values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
-    """An i32 count, then the values."""
+    """Encode an i32 count, and then each value."""
     return i32(len(values)) + b"".join(map(encode, values))
 
 
 def pairs(values: Sequence[tuple[int, int]]) -> bytes:
-    """An i32 count, then pairs of i32."""
+    """Encode an i32 count, then pairs of i32."""
     return struct.pack(f">{1 + 2 * len(values)}i", len(values), *chain.from_iterable(values))
 
 
 def nullable_text(value: str | None) -> bytes:
-    """Like `text`; None has the length -1."""
+    """Encode a text like `text`, or None as the length -1."""
     return _NULL if value is None else text(value)

@@ -52,7 +52,7 @@ def encode_record(record: object) -> bytes:
 
 
 def read_record(record_class: type[R], reader: PayloadReader) -> R:
-    """Raises `MalformedInput`."""
+    """Read one record of this class. Raises `MalformedInput`."""
     # Each element takes at least a byte, so the size of the payload bounds the work.
     walk = BinaryWalk(reader.data, reader.at, Limits(elements=reader.left))
     record: R = walk.value(_form_of(cast(Any, record_class)).type)
@@ -61,7 +61,7 @@ def read_record(record_class: type[R], reader: PayloadReader) -> R:
 
 
 def read_records(record_class: type[R], reader: PayloadReader) -> tuple[R, ...]:
-    """An i32 count, then the records."""
+    """Read an i32 count, and then that many records."""
     return reader.each(lambda: read_record(record_class, reader), 1)
 
 

@@ -17,7 +17,7 @@ from iotdb_cluster.types.membership import Membership
 MAX_SLOTS = 1_000_000
 
 URGENT = b"\x01"
-"""Follows the node in a REMOVE_NODE entry that need not wait for other changes."""
+"""The byte that follows the node in a REMOVE_NODE entry that need not wait for other changes."""
 
 
 def add_node_payload(node: Node) -> Payload:
@@ -29,7 +29,7 @@ def remove_node_payload(node: Node, *, is_urgent: bool = False) -> Payload:
 
 
 def read_removal(reader: PayloadReader) -> tuple[Node, bool]:
-    """The body of a REMOVE_NODE entry: the node, and whether its removal is urgent."""
+    """Read the body of a REMOVE_NODE entry: the node, and whether its removal is urgent."""
     node = read_node(reader)
     if not reader.left:
         return node, False
@@ -43,7 +43,7 @@ def replicas_payload(count: int) -> Payload:
 
 
 def read_replicas(reader: PayloadReader) -> int:
-    """The body of a REPLICAS entry."""
+    """Read the body of a REPLICAS entry."""
     return reader.i32()
 
 
@@ -52,7 +52,7 @@ def report_payload(header: NodeId, index: LogIndex, members: frozenset[NodeId]) 
 
 
 def read_report(reader: PayloadReader) -> tuple[NodeId, LogIndex, frozenset[NodeId]]:
-    """The body of a GROUP_MEMBERS entry: header, index, voters."""
+    """Read the body of a GROUP_MEMBERS entry: header, index, voters."""
     return NodeId(reader.i32()), reader.i64(), read_nodes(reader)
 
 
@@ -76,7 +76,7 @@ def read_start(reader: PayloadReader) -> tuple[NodeId, Start]:
 
 
 def encode_roster(roster: Roster) -> bytes:
-    """`membership | table | groups | joining | leaving | tombstones`."""
+    """Encode a roster as `membership | table | groups | joining | leaving | tombstones`."""
 
     def encode(group: GroupRecord) -> bytes:
         return (
@@ -105,7 +105,10 @@ def read_roster(reader: PayloadReader) -> Roster:
 
 
 def encode_owners(table: PartitionTable) -> bytes:
-    """`i32 replicas | i64 meta index | Node[] | runs (i32 length | i32 owner)[] | previous holders`."""
+    """Encode a partition table with the owners of its slots as runs.
+
+    The layout is `i32 replicas | i64 meta index | Node[] | runs (i32 length | i32 owner)[] | previous holders`.
+    """
     head = i32(table.replica_num) + i64(table.meta_index) + each(table.nodes, encode_node) + pairs(table.runs)
     return head + each(table.previous, lambda holder: i32(holder[0]) + pairs(holder[1]))
 

@@ -12,7 +12,10 @@ LEAST_BYTES = 14
 
 
 def encode_schema(schema: TimeseriesSchema) -> bytes:
-    """`str fullPath | i16 dataType | i16 encoding | i16 compressor | i32 p | p x (str key | str value)`."""
+    """Encode the schema of a series.
+
+    The layout is `str fullPath | i16 dataType | i16 encoding | i16 compressor | i32 p | p x (str key | str value)`.
+    """
     props = each(schema.props, lambda pair: text(pair[0]) + text(pair[1]))
     return text(schema.path) + _ORDINALS.pack(schema.data_type, schema.encoding, schema.compression) + props
 

@@ -14,7 +14,7 @@ _LEAST_FILE_BYTES = LEAST_NODE_BYTES + 21
 
 
 def encode_meta_snapshot(snapshot: MetaSnapshot) -> bytes:
-    """`i32 n | logEntry[n] | i32 g | str[g] storageGroups`, then the extension."""
+    """Encode a snapshot as `i32 n | logEntry[n] | i32 g | str[g] storageGroups`, then the extension."""
     return each(snapshot.entries, bytes) + each(snapshot.databases, text) + snapshot.extension
 
 
@@ -26,7 +26,10 @@ def decode_meta_snapshot(data: bytes) -> MetaSnapshot:
 
 
 def encode_data_snapshot(snapshot: DataSnapshot) -> bytes:
-    """`i32 s | s x (i32 slot | fileSnapshot) | i64 lastLogIndex | i64 lastLogTerm`, then the extension."""
+    """Encode a snapshot of a data group.
+
+    The layout is `i32 s | s x (i32 slot | fileSnapshot) | i64 lastLogIndex | i64 lastLogTerm`, then the extension.
+    """
     slots = each(snapshot.slots, lambda pair: i32(pair[0]) + encode_file_snapshot(pair[1]))
     return slots + i64(snapshot.last_index) + i64(snapshot.last_term) + snapshot.extension
 
@@ -38,7 +41,7 @@ def decode_data_snapshot(data: bytes) -> DataSnapshot:
 
 
 def encode_file_snapshot(snapshot: FileSnapshot) -> bytes:
-    """`i32 n | schema[n] | i32 f | remoteFile[f]`: one slot."""
+    """Encode the snapshot of one slot as `i32 n | schema[n] | i32 f | remoteFile[f]`."""
     return encode_schemas(snapshot.schemas) + each(snapshot.files, encode_remote_file)
 
 
@@ -49,7 +52,7 @@ def encode_remote_file(file: RemoteFile) -> bytes:
 
 
 def _read_entry(reader: PayloadReader) -> bytes:
-    """The bytes of a log entry. Only decoding its body shows where it ends."""
+    """Read the bytes of a log entry. Only decoding its body shows where it ends."""
     start = reader.at
     kind = reader.u8()
     reader.take(entries.HEADER.size - 1)

@@ -14,7 +14,9 @@ PreviousHolders = tuple[tuple[NodeId, tuple[tuple[Slot, NodeId], ...]], ...]
 
 @dataclass(frozen=True, slots=True)
 class TableLayout:
-    """Nodes with their slots, in no particular order. Every slot occurs exactly once.
+    """A partition table as it is sent: the nodes with their slots, in no particular order.
+
+    Every slot occurs exactly once.
 
     `previous_holders` lists, for added nodes, the slots they received and from whom; it may name removed nodes.
     `extension` follows the mirrored bytes.

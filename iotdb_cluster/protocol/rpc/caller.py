@@ -18,15 +18,16 @@ from iotdb_cluster.types.disk import Bytes
 
 CONNECT_TIMEOUT_MS = 5_000
 ALIVE_TIMEOUT_MS = 2_000
-"""Even a busy node takes a connection and answers the smallest call within this time."""
+"""The timeout of a liveness check. Even a busy node takes a connection and answers the smallest call within this time.
+"""
 FRESH_S = 1.0
-"""For so long, other threads use what one has found out."""
+"""How long other threads reuse the result of a liveness check."""
 _NO_MACHINE = frozenset({errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN})
 
 
 @cache
 def shared_codec() -> Codec:
-    """The codec with default limits. All threads share it, so each struct is compiled once."""
+    """Return the codec with default limits. All threads share it, so each struct is compiled once."""
     return Codec()
 
 
@@ -113,12 +114,12 @@ class ThriftClient(Channel):
 
 @dataclass
 class Liveness:
-    """Finds out whether a node still answers. Threads that ask at the same time share one call."""
+    """A check of whether a node still responds. Threads that ask at the same time share one call."""
 
     _address: tuple[str, int]
     _service: str
     _method: str
-    """Needs no arguments and no login."""
+    """The method to call, which must need no arguments and no login."""
     _tls: Tls | None = None
     _round_trip_s: int = 0
     _lock: Lock = field(default_factory=Lock)
@@ -126,7 +127,7 @@ class Liveness:
     _is_alive: bool = True
 
     def __call__(self) -> bool:
-        """False if the node gave no answer twice."""
+        """Tell whether the node is alive. It counts as dead if two calls in a row get no response."""
         with self._lock:
             if monotonic() - self._asked_at_s >= FRESH_S:
                 self._is_alive = self._answers() or self._answers()
@@ -134,7 +135,10 @@ class Liveness:
             return self._is_alive
 
     def _answers(self) -> bool:
-        """Also a refusal is an answer. An error of this machine says nothing about the other one."""
+        """Call the node once, and tell whether it responds.
+
+        A refusal counts as a response. So does an error of this machine, which says nothing about the other one.
+        """
         timeout_ms = ALIVE_TIMEOUT_MS // 2 + 2_000 * self._round_trip_s
         try:
             with ThriftClient(self._address, self._service, connect_timeout_ms=timeout_ms, tls=self._tls) as client:
@@ -151,7 +155,7 @@ class Liveness:
 def liveness_at(
     address: tuple[str, int], service: str, method: str, tls: Tls | None, round_trip_s: float = 0.0
 ) -> Callable[[str], bool]:
-    """A function that finds out whether the node at `address` still answers, given the IP address of its host.
+    """Return a function that finds out whether the node at `address` still answers, given the IP address of its host.
 
     The node gets more time if the link to it has a long round trip.
     """

@@ -18,13 +18,16 @@ from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
 
 SILENT_MS = 3_000
-"""After this time without an answer, ask whether the other side still answers at all."""
+"""The time without a response after which the caller checks whether the other side is still alive."""
 
 ASKING_MS = 4_000
-"""The answer to this question takes at most so long."""
+"""The longest time that this liveness check takes."""
 
 NOTES_MAX_COUNT = 10_000
-"""A node sends at most one progress note a second. Without a limit, notes could hold the caller for ever."""
+"""The maximum number of progress notes before one response.
+
+A node sends at most one progress note a second. Without a limit, notes could hold the caller for ever.
+"""
 
 _SPEAKS_HTTP = "speaks HTTP, as the console's port does. Use a Thrift port of the node, such as its client port"
 
@@ -117,7 +120,7 @@ class Channel:
 
     @property
     def is_usable(self) -> bool:
-        """False if the other side has closed the connection, or has sent data without a call."""
+        """True if the connection can take a call: the other side has neither closed it nor sent data without a call."""
         try:
             self._stream.peek(AT_ONCE)
         except OSError as error:
@@ -155,7 +158,7 @@ class Channel:
             raise Unreachable(f"{self.name} did not take the whole call: {error.strerror or error}") from error
 
     def receive_frame(self, timeout_ms: int, waited_ms: int = 0) -> bytes:
-        """The answer to the last call, which has been silent for `waited_ms` already."""
+        """Receive the response to the last call, for which the caller has waited `waited_ms` already."""
         patience = self._patience(timeout_ms, waited_ms)
         try:
             buffer = self._beginning(patience)
@@ -194,7 +197,10 @@ class Channel:
         return self.on_progress is None or self.on_progress(self._moved_bytes)
 
     def _beginning(self, patience: Patience) -> bytes:
-        """The first bytes of the frame of an answer, with its whole length. Progress notes before it are skipped."""
+        """Receive the first bytes of a response's frame, including its complete length prefix.
+
+        Progress notes before it are skipped.
+        """
         buffer = b""
         for _ in range(NOTES_MAX_COUNT):
             buffer = buffer or self._first(patience)
@@ -209,7 +215,10 @@ class Channel:
         raise self._broken(f"sent {NOTES_MAX_COUNT} progress notes, but no answer")
 
     def _first(self, patience: Patience) -> bytes:
-        """The next bytes from the other side. The call may still be on its way to it."""
+        """Wait for the next bytes from the other side, checking now and then that it is alive.
+
+        The call may still be on its way there.
+        """
         asked_at_s = AT_ONCE
         while True:
             ask_at_s = max(asked_at_s, patience.progressed_at_s) + SILENT_MS / 1000

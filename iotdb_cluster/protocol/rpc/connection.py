@@ -61,12 +61,12 @@ class Connection:
     """One accepted connection. Handlers get it as their `caller`. Other threads call only `end` and `has_hung_up`."""
 
     id: int
-    """Unique in the server."""
+    """A number that is unique within the server."""
     _stream: Stream
     name: str
     """Address and port of the caller."""
     dispatcher: Dispatcher | DialectDispatcher
-    """Answers the calls. It is replaced once the client's interface is known."""
+    """The dispatcher that answers the calls. It is replaced once the client's interface is known."""
     _limits: TransportLimits
     _wire_limits: Limits
     _tls: Tls | None
@@ -80,7 +80,10 @@ class Connection:
     certificate: dict[str, Any] | None = None
     """The caller's verified certificate, if it has shown one."""
     reads_progress_notes: bool = False
-    """True once the caller has said so, at its login or in its `hello`. Others would take a note for a bad answer."""
+    """True once the caller has said, at its login or in its `hello`, that it accepts progress notes.
+
+    Other callers would take a note for a bad response.
+    """
     closing: bool = False
     _on_close: list[Callable[["Connection"], None]] = field(default_factory=list)
     _is_answering: bool = False
@@ -91,7 +94,10 @@ class Connection:
             self._on_close.append(callback)
 
     def has_hung_up(self) -> bool:
-        """True if the caller has closed the connection. Its thread does not notice that while it answers a call."""
+        """Tell whether the caller has closed the connection.
+
+        Its thread does not notice that while it answers a call.
+        """
         return self._stream.has_hung_up()
 
     def end(self, *, at_once: bool) -> None:

@@ -20,7 +20,7 @@ _V0_13 = frozenset({"V_0_12", "V_0_13"})
 
 
 def dialect_of(opening: structs.Opening) -> ClientProtocol:
-    """The dialect of a client, by its `openSession`."""
+    """Return the dialect of a client, by its `openSession`."""
     if not opening.client_protocol:
         return ClientProtocol.V2020
     return ClientProtocol.V0_13 if (opening.configuration or {}).get("version") in _V0_13 else ClientProtocol.V1
@@ -41,7 +41,10 @@ class DialectDispatcher:
         self.refuse_unread = self._first.refuse_unread
 
     def refuse_last_call(self, message: bytes, error: RequestError) -> bytes:
-        """The result of `openSession` differs between the dialects, but all clients can read an exception."""
+        """Encode the refusal of a call, after which the connection ends.
+
+        `openSession` gets an exception, which all clients can read, because its result differs between the dialects.
+        """
         if _OPEN_SESSION in message[:HEAD_BYTES]:
             return self.refuse_connection(message, str(error))
         return self._first.refuse_last_call(message, error)

@@ -42,7 +42,7 @@ class Access(Enum):
     NODE = "node"
     """Callers that have proved by `hello` and `prove` that they know the cluster's secret."""
     MIRRORED = "mirrored"
-    """Like NODE; but anyone while `open_cluster_ports` is true."""
+    """Like NODE, but anyone may call while `open_cluster_ports` is true."""
 
 
 class Method(NamedTuple):
@@ -61,11 +61,11 @@ class Method(NamedTuple):
 
 
 OnRefusal = Callable[[str, RequestError], None]
-"""Called with the method and the error when a handler refuses a call."""
+"""A callback that gets the method and the error when a handler refuses a call."""
 
 
 class PartsRefused(RequestError):
-    """An async handler raises this with its own answer, which has a status for each row or statement.
+    """A partial failure, which an async handler raises with a response that has a status for each row or statement.
 
     The metrics then count the call as refused. They use the code of an unknown outcome if there is one, and otherwise
     that of the first error.
@@ -79,7 +79,7 @@ class PartsRefused(RequestError):
 
 
 class UncountedRefusal(RequestError):
-    """An async handler raises this to respond with `error`, but to keep it out of the metrics."""
+    """A wrapper that an async handler raises to respond with `error`, but to keep that error out of the metrics."""
 
     def __init__(self, error: RequestError) -> None:
         super().__init__(error.message, code=error.code)
@@ -88,7 +88,7 @@ class UncountedRefusal(RequestError):
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """The methods of one port."""
+    """The methods that one port serves, and the check of who may call them."""
 
     name: str
     """The name in the IDL."""
@@ -101,7 +101,7 @@ class Service:
     """The methods that write or replicate points. Any other may be a long query, which must let them run often."""
 
     def exception_type(self, error: RequestError, connection: Any) -> int:
-        """The type of the TApplicationException for an error of a handler."""
+        """Return the type of the TApplicationException for an error of a handler."""
         return self.kind_of(error, connection) or ApplicationError.INTERNAL_ERROR
 
     def begin(self, call: Call, connection: Any, on_refusal: OnRefusal = lambda method, error: None) -> Any:
@@ -153,7 +153,7 @@ NOBODY = Header(Protocol.BINARY, MessageKind.CALL, "", 0)
 
 @dataclass(eq=False)
 class Dispatcher:
-    """Serves one port. It has no state, so all connections share it."""
+    """The server side of one service, which answers its calls. It has no state, so all connections share it."""
 
     _service: Service
     _codec: Codec
@@ -225,7 +225,9 @@ class Dispatcher:
         return self._exception(head, ApplicationError.INTERNAL_ERROR, str(unread.error), go_on=unread.is_skipped)
 
     def refuse_last_call(self, message: bytes, error: RequestError) -> bytes:
-        """The answer to a call that had no effect, after which the connection ends. Its beginning is enough.
+        """Encode the response to a call that had no effect, after which the connection ends.
+
+        The beginning of the call is enough.
 
         The interfaces of 2020 promise errors in the status. Later clients go to another node only after an exception.
         """
@@ -234,7 +236,7 @@ class Dispatcher:
         return reply or self.refuse_connection(message, str(error))
 
     def _status_reply(self, head: Header, error: RequestError) -> bytes | None:
-        """None if the method has no status in its result."""
+        """Encode a reply that reports an error in its status. Return None if the method has no status in its result."""
         method = self._service.methods.get(head.method)
         if method is None or method.refused is None or head.kind is not MessageKind.CALL:
             return None
@@ -242,7 +244,7 @@ class Dispatcher:
         return self._codec.encode_reply(call, method.refused(error))
 
     def refuse_connection(self, message: bytes, why: str) -> bytes:
-        """The answer to a call on a connection that is not served. The beginning of the call is enough."""
+        """Return the answer to a call on a connection that is not served. The beginning of the call is enough."""
         head = self._codec.header_of(message)
         return self._codec.encode_exception(head or NOBODY, ApplicationError.INTERNAL_ERROR, why)
 

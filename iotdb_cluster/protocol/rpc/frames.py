@@ -17,7 +17,7 @@ from iotdb_cluster.system.frame_budget import STEP_BYTES
 from iotdb_cluster.types.helpers.sizes import MIB
 
 FIRST_READ_MAX_BYTES = 256 * 1024
-"""A connection that waits for a message reserves at most so much memory."""
+"""The most memory that a connection reserves while it waits for a message."""
 
 HEAD_BYTES = 512
 """How much of a refused message is kept to identify its call."""
@@ -39,7 +39,7 @@ class TransportLimits:
     send_timeout_ms: int = 20_000
     """How long a caller may make no progress in reading an answer."""
     refusal_max_count: int = 64
-    """Connections above the limit that wait for their refusal. Further ones are closed at once."""
+    """How many connections above the limit may wait for their refusal. Additional ones are closed at once."""
     refusal_timeout_ms: int = 5_000
     """How long such a connection may take to send its first call."""
 
@@ -67,7 +67,7 @@ class MessageStalled(MessageRefused):
 
 
 class MessageNotAdmitted(MessageRefused):
-    """The node had no room for a large message. If its rest `is_skipped`, the connection can go on."""
+    """The node had no memory for a large message. If the rest of the message `is_skipped`, the connection can go on."""
 
     def __init__(self, error: Overloaded, head: bytes, *, is_skipped: bool) -> None:
         super().__init__(error.message, head)
@@ -76,7 +76,7 @@ class MessageNotAdmitted(MessageRefused):
 
 
 class _BudgetedReceiver:
-    """Receives the rest of one large message, as far as the node's budget has room for it."""
+    """A receiver for the rest of one large message, which reserves memory from the node's budget step by step."""
 
     def __init__(self, stream: Stream, ticket: Ticket, patience: Patience) -> None:
         self._stream = stream
@@ -85,7 +85,7 @@ class _BudgetedReceiver:
         self._room_bytes = 0
 
     def more(self, max_bytes: int, *, expects_all: bool = False) -> bytes:
-        """Empty if the other side ends or the time is over. Raises `Overloaded`."""
+        """Receive the next bytes, or none if the other side ends or the time is over. Raises `Overloaded`."""
         if self._room_bytes:
             self._ticket.check_sender()
         else:
@@ -162,7 +162,7 @@ class FramedMessages:
         return missing <= 0
 
     def _fill_within_budget(self, length: int, patience: Patience) -> bool:
-        """As `_fill`. Raises `MessageNotAdmitted`."""
+        """Receive like `_fill`, but reserve memory from the node's budget. Raises `MessageNotAdmitted`."""
         receiver = _BudgetedReceiver(self._stream, self._ticket, patience)
         parts = [self._buffer]
         missing = length - len(self._buffer)
@@ -252,11 +252,14 @@ class PlainMessages:
 
 
 Messages = FramedMessages | PlainMessages
-"""`read` returns the next message, or None if the other side has ended. `prefix` is to be sent before a message."""
+"""A reader of messages, with or without frames.
+
+`read` returns the next message, or None if the other side has ended. `prefix` is to be sent before a message.
+"""
 
 
 def _more(stream: Stream, max_bytes: int, patience: Patience, *, expects_all: bool = False) -> bytes:
-    """More bytes of a message. Empty if the other side ends or the time is over."""
+    """Receive more bytes of a message, or none if the other side ends or the time is over."""
     try:
         return stream.receive_patiently(min(max_bytes, LARGE_READ_BYTES), patience, expects_all=expects_all)
     except BlockingIOError:
@@ -273,7 +276,9 @@ def _incomplete(what: str, begun: bytes | bytearray, patience: Patience) -> Mess
 def open_messages(
     stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits, ticket: Ticket
 ) -> Messages:
-    """Detect frames by the first byte of a connection. No valid frame length begins with the first byte of a message.
+    """Create the reader for a connection, framed or plain according to its first byte.
+
+    No valid frame length begins with the first byte of a message.
 
     `wire_limits` bound the scan for the end of a message without a frame.
     """

@@ -46,14 +46,14 @@ def new_nonce() -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """The nonces of one connection."""
+    """The cluster's secret and the nonces of one connection, from which both proofs are computed."""
 
     secret: bytes
     caller_nonce: bytes
     listener_nonce: bytes
 
     def proof(self, side: Side, node: Node | None) -> bytes:
-        """The proof of one side that it is `node`, or a tool if None."""
+        """Compute the proof of one side that it is `node`, or that it is a tool if `node` is None."""
         name = "" if node is None else f"{node.identifier} {node.ip} {node.meta_port} {node.data_port}"
         message = b"\0".join(
             (side.value, self.caller_nonce.hex().encode(), self.listener_nonce.hex().encode(), name.encode())
@@ -61,12 +61,14 @@ class Handshake:
         return hmac.new(self.secret, message, hashlib.sha256).digest()
 
     def is_proof(self, given: bytes, side: Side, node: Node | None) -> bool:
-        """True if the other side's proof is valid."""
+        """Tell whether the other side's proof is valid."""
         return hmac.compare_digest(given, self.proof(side, node))
 
 
 class Greeting:
-    """The caller's side: `request` is sent by `hello`, then the proof by `prove`. `own` is None for tools.
+    """The caller's side of the handshake: it sends `request` by `hello`, then the proof by `prove`.
+
+    `own` is None for tools.
 
     Pass `expected` for a node that an unproven caller has named. Otherwise, a program at that address could pass both
     proofs on, and so get a proven connection to a real node.

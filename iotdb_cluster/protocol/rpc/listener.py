@@ -36,7 +36,7 @@ SHORTAGE_PAUSE_S = 0.1
 """Pause when the system has no file descriptors or memory left for another connection."""
 
 SHORTAGE_LOG_S = 60.0
-"""Log such a shortage at most once in this time."""
+"""The minimum time between two log messages about such a shortage."""
 
 PORT_WAIT_S = 75.0
 """How long a start waits for a port that an outgoing connection uses."""
@@ -91,7 +91,7 @@ class ThriftServer:
         self._guard = threading.Lock()
         self._connections: dict[Connection, threading.Thread] = {}
         self._refused: set[Connection] = set()
-        """Those of the connections that are above the limit."""
+        """The connections that are above the limit, and only wait for their refusal."""
         self._accepted = 0
         self._next_shortage_log_s = 0.0
         self._closing = False
@@ -199,7 +199,10 @@ def listen(address: tuple[str, int], service: str) -> socket.socket:
 
 
 def _start_error(place: str, address: tuple[str, int], error: OSError) -> Fault | StartRefused:
-    """A `Fault` if another start may help: after a power cut, the network may come up later than the node."""
+    """Return the error for a port that cannot be bound.
+
+    It is a `Fault` if another start may help: after a power cut, the network may come up later than the node.
+    """
     why = error.strerror or str(error)
     host, port = address
     if isinstance(error, socket.gaierror) or error.errno in NOT_ON_THIS_MACHINE:
@@ -240,7 +243,7 @@ def _bind(listener: socket.socket, where: Any, service: str) -> None:
 
 
 def is_outgoing(port: int) -> bool:
-    """True if connections have a local port, but nobody listens on it."""
+    """Tell whether connections have a local port, but nobody listens on it."""
     sockets = list(sockets_on(port))
     return bool(sockets) and not any(each.is_listening for each in sockets)
 

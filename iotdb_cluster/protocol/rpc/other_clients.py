@@ -4,7 +4,7 @@ from iotdb_cluster.protocol.wire.header import Protocol
 from iotdb_cluster.protocol.wire.idl import SERVICES
 
 _HTTP_METHODS = (b"GET ", b"POST", b"HEAD", b"PUT ")
-"""Read as the length of a frame, each of these is above every limit."""
+"""The first four bytes of HTTP requests. Read as the length of a frame, each of these is above every limit."""
 
 NOT_HTTP = (
     "this port speaks Thrift over TCP, but got HTTP. The console, REST and line protocol are on http_port, 18080 by "
@@ -31,7 +31,7 @@ _PORTS = {"TSMetaService": "meta", "TSDataService": "data", "TSIService": "clien
 _PROOF_OF_SECRET = ("hello", "prove")
 
 SERVICE_SEPARATOR = ":"
-"""TMultiplexedProtocol puts it between the service and the method."""
+"""The character that TMultiplexedProtocol puts between the service and the method."""
 
 
 def is_http(first_bytes: bytes) -> bool:
@@ -39,7 +39,7 @@ def is_http(first_bytes: bytes) -> bool:
 
 
 def call_inside(frame: bytes) -> bytes:
-    """The call in a THeader frame. Any other frame is a call itself."""
+    """Return the call in a THeader frame. Any other frame is a call itself."""
     if not frame.startswith(_THEADER_MAGIC):
         return frame
     return frame[_THEADER_SIZE.stop + 4 * int.from_bytes(frame[_THEADER_SIZE], "big") :]
@@ -55,7 +55,7 @@ def with_protocol_advice(refusal: str, message: bytes) -> str:
 
 
 def unknown_method(service: str, method: str) -> str:
-    """The refusal of a method that a port does not serve."""
+    """Return the message that refuses a method which a port does not serve."""
     refusal = f"{service} has no method {method!r}"
     if SERVICE_SEPARATOR in method:
         return f"{refusal}; each port has one service, so call it without TMultiplexedProtocol"

@@ -6,7 +6,10 @@ from time import monotonic
 from iotdb_cluster.clock import OnProgress
 
 PROGRESS_BYTES = 4 * 1024
-"""So many bytes count as progress. Otherwise a few bytes now and then could hold a connection and its memory."""
+"""The least number of bytes that counts as progress.
+
+Otherwise a few bytes now and then could hold a connection and its memory.
+"""
 
 PROGRESS_NOTE = bytes(4)
 """An empty frame before an answer. It says that a transfer has advanced for which the other side waits.
@@ -40,7 +43,7 @@ class Patience:
         return monotonic() >= self.ends_at_s
 
     def restart(self) -> None:
-        """Begin again, because the other side has a good reason for its silence."""
+        """Restart the timeout, because the other side has a good reason for its silence."""
         self.count(PROGRESS_BYTES)
 
     def count(self, moved_bytes: int) -> None:

@@ -11,11 +11,14 @@ from iotdb_cluster.protocol.rpc.stream import AT_ONCE, Stream
 from iotdb_cluster.types.disk import Bytes
 
 SEND_BYTES = 64 * 1024
-"""Windows takes a buffer of any size at once. Only smaller parts show whether a slow link makes progress."""
+"""The size of the parts in which a message is sent.
+
+Windows takes a buffer of any size at once. Only smaller parts show whether a slow link makes progress.
+"""
 
 
 class PortableStream(Stream):
-    """Keeps its deadlines with Python's timeouts, which cost further system calls."""
+    """A `Stream` that keeps its deadlines with Python's socket timeouts, which cost additional system calls."""
 
     __slots__ = ()
 

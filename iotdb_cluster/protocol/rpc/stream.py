@@ -22,25 +22,25 @@ if sys.platform == "linux":
     import termios
 
 FIRST_READ_BYTES = 16 * 1024
-"""Most messages are smaller, so one `recv` is enough."""
+"""The size of the first read of a message. Most messages are smaller, so one `recv` is enough."""
 
 LARGE_READ_BYTES = 4 * 1024 * 1024
-"""Larger messages are received in parts of this size."""
+"""The size of the parts in which larger messages are received."""
 
 JOIN_BYTES = 64 * 1024
-"""Smaller messages are copied after their length, so that one system call sends both."""
+"""The size up to which a message is copied behind its length prefix, so that one system call sends both."""
 
 AT_ONCE = 0.0
 """A deadline that is always over."""
 
 POLL_S = 0.5
-"""A thread that waits for a slow transfer checks this often whether it has made progress."""
+"""How often a thread that waits for a slow transfer checks whether the transfer has made progress."""
 
 RECORD_BYTES = 16 * 1024
 """The most that TLS puts into one record."""
 
 TLS_PART_BYTES = 256 * 1024
-"""TLS gets at most so much at a time, because its buffers never shrink."""
+"""The most bytes that are passed to TLS at a time, because its buffers never shrink."""
 
 
 class PlainAnswer(OSError):
@@ -61,7 +61,7 @@ class Stream:
         self._timeouts_ms = {socket.SO_RCVTIMEO: 0, socket.SO_SNDTIMEO: 0}
         self._tls: ssl.SSLObject | None = None
         self._received_bytes = 0
-        """All that the socket has given. With TLS, this grows before a record is complete."""
+        """The total bytes received from the socket. With TLS, this grows before a record is complete."""
         self._undelivered_bytes = 0
         """How much of the last message had not reached the other machine at the last `count_delivered`."""
 
@@ -106,7 +106,7 @@ class Stream:
         return plain
 
     def receive_patiently(self, max_bytes: int, patience: Patience, *, expects_all: bool = False) -> bytes:
-        """As `receive`, but for as long as bytes keep coming."""
+        """Receive like `receive`, but keep waiting for as long as bytes keep coming."""
         while True:
             try:
                 return self.poll(max_bytes, patience, patience.ends_at_s, expects_all=expects_all)
@@ -115,7 +115,10 @@ class Stream:
                     raise
 
     def poll(self, max_bytes: int, patience: Patience, ends_at_s: float, *, expects_all: bool = False) -> bytes:
-        """As `receive`, for at most `POLL_S`. Counts what has come, even if that is only a part of a TLS record."""
+        """Receive like `receive`, for at most `POLL_S`.
+
+        What has arrived counts as progress, even if it is only a part of a TLS record.
+        """
         before = self._received_bytes
         try:
             return self.receive(max_bytes, min(ends_at_s, time.monotonic() + POLL_S), expects_all=expects_all)
@@ -123,7 +126,7 @@ class Stream:
             patience.count(self._received_bytes - before)
 
     def peek(self, ends_at_s: float = inf) -> bytes:
-        """The next byte on the socket, which stays there. Empty if the other side has ended."""
+        """Return the next byte on the socket without consuming it. The result is empty if the other side has ended."""
         return self._receive(1, ends_at_s, socket.MSG_PEEK)
 
     def begin_send(self, prefix: bytes, message: bytes) -> Bytes:
@@ -148,7 +151,7 @@ class Stream:
             rest = rest[self._send(rest, ends_at_s) :]
 
     def end_send_patiently(self, rest: Bytes, patience: Patience) -> None:
-        """As `end_send`, but for as long as the other side keeps taking bytes.
+        """Send the rest like `end_send`, but keep waiting for as long as the other side keeps taking bytes.
 
         The kernel wakes a sender only when much of its buffer is free, which can take a minute on a slow link. A new
         call takes whatever is free.
@@ -171,7 +174,7 @@ class Stream:
         patience.count(max(0, before - self._undelivered_bytes))
 
     def _unacknowledged_bytes(self) -> int:
-        """How much of what was sent has not reached the other machine yet. 0 if the system does not tell."""
+        """Return how much of what was sent has not reached the other machine yet. 0 if the system does not tell."""
         try:
             return int(struct.unpack("i", fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)))[0])
         except OSError:
@@ -185,7 +188,7 @@ class Stream:
                 pass
 
     def has_hung_up(self) -> bool:
-        """True if the other side has ended, even if some of its bytes are unread."""
+        """Tell whether the other side has ended, even if some of its bytes are unread."""
         if (descriptor := self.socket.fileno()) < 0:
             return True
         poll = select.poll()
@@ -217,7 +220,10 @@ class Stream:
         return b"".join(parts)
 
     def _decrypt(self, tls: ssl.SSLObject, max_bytes: int) -> bytes | None:
-        """The content of the whole records that have come. None if there is none; empty if the other side has ended."""
+        """Decrypt the complete records that have arrived.
+
+        Return None if there are none, and no bytes if the other side has ended.
+        """
         parts: list[bytes] = []
         with suppress(ssl.SSLWantReadError):
             while max_bytes and (self._incoming.pending or tls.pending()) and parts[-1:] != [b""]:

@@ -21,7 +21,7 @@ class Port(Enum):
 
 
 class Lane(Enum):
-    """Each lane to a peer has its own connection, so that small calls never wait for large ones.
+    """A class of traffic. Each lane to a peer has its own connection, so that small calls never wait for large ones.
 
     CONTROL carries heartbeats and votes, APPEND log entries, BULK files. REPORT carries calls that wait until the peer
     has applied an entry.
@@ -34,7 +34,7 @@ class Lane(Enum):
 
 
 class Transport(Protocol):
-    """Calls to other nodes, over sockets or a simulated network.
+    """The interface for calls to other nodes, over sockets or a simulated network.
 
     A call fails unless the other side has proved by `hello` to be the intended node.
 

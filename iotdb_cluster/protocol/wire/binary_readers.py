@@ -17,7 +17,7 @@ from iotdb_cluster.protocol.wire.walk import Budget
 _HEAD = struct.Struct(">3sBI")
 
 Reader = Callable[[bytes, int, Budget], tuple[Any, int]]
-"""Reads a value at an offset. Returns the value and the offset after it."""
+"""A function that reads a value at an offset, and returns the value and the offset after it."""
 
 
 class NotCanonical(Exception):
@@ -28,7 +28,10 @@ GAVE_UP = (NotCanonical, struct.error, IndexError, UnicodeDecodeError)
 
 
 def read_head(data: bytes) -> tuple[int, str, int, int]:
-    """Kind, method and sequence number of a message, and the offset after them. Raises one of `GAVE_UP`."""
+    """Read the kind, method and sequence number of a message, and return them with the offset after them.
+
+    Raises one of `GAVE_UP`.
+    """
     version, kind, length = _HEAD.unpack_from(data)
     if version != VERSION:
         raise NotCanonical
@@ -54,7 +57,7 @@ def read_strings(data: bytes, at: int, count: int, longest: int) -> tuple[list[b
 
 @cache
 def reader_of(of: Struct, string_bytes: int) -> Reader:
-    """The reader of a struct whose strings have at most `string_bytes`."""
+    """Return the reader of a struct whose strings have at most `string_bytes`."""
     fields = [(field_head(field), field.required, _reader(field.type, string_bytes)) for field in of.fields]
 
     def read(data: bytes, at: int, budget: Budget) -> tuple[Any, int]:

@@ -28,7 +28,7 @@ def field_head(field: Field) -> bytes:
 
 
 class BinaryWalk(Walk):
-    """Big-endian numbers; sizes and lengths are i32."""
+    """A reader for the strict binary protocol, in which numbers are big-endian, and sizes and lengths are i32."""
 
     least_bytes = LEAST_BYTES
     fixed_bytes = FIXED_BYTES

@@ -10,21 +10,21 @@ from iotdb_cluster.protocol.wire.idl import FieldType, Kind, Struct
 
 Put = Callable[[bytes], None]
 Writer = Callable[[Any, Put], None]
-"""Passes the bytes of a value, part by part, to its second argument.
+"""A function that passes the bytes of a value, part by part, to its second argument.
 
 Values are not checked. One that the IDL does not allow is a bug of ours, and Python raises some error.
 """
 
 
 def write_head(kind: int, method: str, seqid: int) -> bytes:
-    """The beginning of a message."""
+    """Encode the header of a message."""
     name = method.encode()
     return b"%b%c%b%b%b" % (VERSION, kind, LENGTH.pack(len(name)), name, LENGTH.pack(seqid))
 
 
 @cache
 def writer_of(of: Struct, *, of_tuple: bool = False) -> Writer:
-    """The writer of a struct, or of a tuple of its values in the order of their ids."""
+    """Return the writer of a struct, or of a tuple of its values in the order of their ids."""
     fields = [
         (at if of_tuple else field.name, field_head(field), field.required, _writer(field.type))
         for at, field in enumerate(of.fields)

@@ -57,7 +57,7 @@ _EXCEPTION = Struct(
 
 
 def walk_of(data: bytes | bytearray, limits: Limits) -> Walk:
-    """A walk for the protocol that the first byte names."""
+    """Create the message reader for the protocol that the first byte names."""
     if not data:
         raise MalformedInput("an empty message")
     if data[0] not in (Protocol.BINARY, Protocol.COMPACT):
@@ -87,7 +87,7 @@ class Codec:
     # ---- server ----
 
     def decode_call(self, frame: bytes, service: str) -> Call:
-        """Raise `MalformedInput`, or `Unsupported` if the service does not have the method."""
+        """Decode a call. Raise `MalformedInput`, or `Unsupported` if the service does not have the method."""
         methods = self._services[service].methods
         try:
             kind, name, seqid, at = read_head(frame)
@@ -123,7 +123,7 @@ class Codec:
         return _encoded(to.protocol, MessageKind.EXCEPTION, to.method, to.seqid, _EXCEPTION, (message, int(error)))
 
     def header_of(self, frame: bytes) -> Header | None:
-        """The header of a message, even if the rest is damaged. None if the header is damaged, too."""
+        """Decode the header of a message, even if the rest is damaged. Return None if the header is damaged, too."""
         try:
             return self._walk(frame).message_header()
         except MalformedInput:
@@ -134,11 +134,14 @@ class Codec:
     def encode_call(
         self, service: str, method: str, args: Sequence[Any], *, seqid: int, protocol: Protocol = Protocol.BINARY
     ) -> bytes:
-        """`args` has a value for each argument, None for an absent header."""
+        """Encode a call to a method. `args` has a value for each argument, None for an absent header."""
         return _encoded(protocol, _CALL, method, seqid, self._services[service].methods[method].args, args)
 
     def decode_reply(self, frame: bytes, service: str, method: str, seqid: int) -> Any:
-        """The result of a call. Raise `RemoteError` for an exception, `MalformedInput` for anything but its answer."""
+        """Decode the result of a call.
+
+        Raise `RemoteError` for an exception, `MalformedInput` for anything but its answer.
+        """
         struct = self._services[service].methods[method].result
         try:
             kind, name, number, at = read_head(frame)

@@ -42,7 +42,7 @@ _DOUBLE = struct.Struct("<d")
 
 
 class CompactWalk(Walk):
-    """Reads a message of the compact protocol."""
+    """A reader for one message of the compact protocol."""
 
     least_bytes = LEAST_BYTES
     fixed_bytes = FIXED_BYTES
@@ -97,7 +97,7 @@ class CompactWalk(Walk):
         return self._varint(32)
 
     def _varint(self, bits: int) -> int:
-        """An unsigned number of at most `bits` bits: seven in each byte, the lowest first."""
+        """Read an unsigned number of at most `bits` bits: seven in each byte, the lowest first."""
         value, at = 0, self.at
         for shift in range(0, bits, 7):
             byte = self.byte()
@@ -110,7 +110,7 @@ class CompactWalk(Walk):
 
 
 def encode_message(kind: int, method: str, seqid: int, struct: Struct, values: Sequence[Any]) -> bytes:
-    """A message with the arguments or the result of a method. `values` follow the fields of `struct`."""
+    """Encode a message with the arguments or the result of a method. `values` follow the fields of `struct`."""
     out = bytearray((Protocol.COMPACT, VERSION | kind << VERSION_BITS))
     _write_varint(out, seqid & 0xFFFFFFFF)
     _write_bytes(out, method.encode())

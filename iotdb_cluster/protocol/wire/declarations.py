@@ -26,7 +26,7 @@ class Declarations(NamedTuple):
 
     structs: dict[str, DeclaredFields]
     services: dict[str, dict[str, tuple[DeclaredFields, DeclaredFields]]]
-    """Each method has its arguments and its result."""
+    """The methods of each service, each with its arguments and its result."""
 
 
 def checksum_of(files: Iterable[Path]) -> int:
@@ -60,7 +60,7 @@ def _fields(struct: Any) -> DeclaredFields:
 
 
 def _type(spec: Any) -> DeclaredType:
-    """thriftpy2 gives a type as its number, or as a pair with its detail."""
+    """Convert a type of thriftpy2, which is a number or a pair of a number and a detail, to a `DeclaredType`."""
     from thriftpy2.thrift import TType
 
     kind, detail = spec if isinstance(spec, tuple) else (spec, None)

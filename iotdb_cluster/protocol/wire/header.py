@@ -14,7 +14,7 @@ class Protocol(IntEnum):
 
 
 class MessageKind(IntEnum):
-    """TMessageType."""
+    """The kinds of Thrift messages, Thrift's `TMessageType`."""
 
     CALL = 1
     REPLY = 2
@@ -23,7 +23,7 @@ class MessageKind(IntEnum):
 
 
 class Header(NamedTuple):
-    """The part before the arguments or the result."""
+    """The part of a message before the arguments or the result."""
 
     protocol: Protocol
     kind: MessageKind

@@ -42,7 +42,7 @@ from typing import Any
 
 
 def python_type(type: FieldType) -> str:
-    """The Python type of a type of the IDL."""
+    """Return the Python type of a type of the IDL."""
     match type.kind:
         case Kind.STRING:
             return "bytes" if type.is_binary else "str"
@@ -56,7 +56,7 @@ def python_type(type: FieldType) -> str:
 
 
 def stubs() -> dict[str, str]:
-    """The content of the generated files, by file name."""
+    """Return the content of the generated files, by file name."""
     return {
         "structs.pyi": _stub(_HEAD, load_interface(MIRRORED_FILES[0])),
         "structs_v3.pyi": _stub(_HEAD_V3, INTERFACE),

@@ -18,7 +18,7 @@ from iotdb_cluster.protocol.wire.limits import Limits
 T = TypeVar("T")
 
 METHOD_NAME_BYTES = 256
-"""No method has a longer name. Refusals repeat the name, so it must be short."""
+"""The maximum length of a method's name. Refusals repeat the name, so it must be short."""
 
 UUID_BYTES = 16
 
@@ -31,7 +31,7 @@ class Truncated(MalformedInput):
 
 
 class Budget:
-    """Counts the elements that one message may still have."""
+    """The number of elements that one message may still have."""
 
     __slots__ = ("_most", "elements")
 
@@ -48,7 +48,7 @@ class Budget:
 
 
 class Walk(ABC):
-    """Reads one message from start to end.
+    """A validating reader that goes through one Thrift message from start to end.
 
     `least_bytes` is the minimum size of each type. `fixed_bytes` has the types of fixed width, which can be skipped.
     """
@@ -70,11 +70,14 @@ class Walk(ABC):
 
     @abstractmethod
     def field_header(self, previous_id: int) -> tuple[Kind, int] | None:
-        """Type and id of the next field; None at the end of the struct."""
+        """Read the type and the id of the next field. Return None at the end of the struct."""
 
     @abstractmethod
     def elements_header(self, *, is_map: bool) -> tuple[list[Kind], int]:
-        """The type of the elements, or those of key and value, and their number. No types if there are none."""
+        """Read the header of a list or map: the element type, or the key and value types, and the count.
+
+        An empty container has no types.
+        """
 
     @abstractmethod
     def integer(self, kind: Kind) -> int:
@@ -204,7 +207,7 @@ class Walk(ABC):
             yield from self.retried(lambda: self._number(kind))
 
     def retried(self, read: Callable[[], T]) -> Generator[Truncated, None, T]:
-        """The result of `read`. While it needs more bytes than `data` has, yield the error and try again."""
+        """Return the result of `read`. While it needs more bytes than `data` has, yield the error and try again."""
         at = self.at
         while True:
             try:
