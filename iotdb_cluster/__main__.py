@@ -40,11 +40,11 @@ from iotdb_cluster.system.option_defaults import CONFIGURED
 
 POLL_S = 0.5
 REMOVAL_TIMEOUT_S = 3_600.0
-"""How long a removal is watched; its data may take a while to move."""
+"""How long `--remove` waits for the removal of a node, whose data may take a while to move."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a node until it is told to stop, or do what else is asked.
+    """Parse the command line, then run a node until it is stopped, remove a node, or print the data directory.
 
     Returns the exit status: 2 if a person must do something before the next start, 1 after any other error.
     """
@@ -177,7 +177,10 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
 
 
 def _start_again() -> NoReturn:
-    """Keep the process and its id, but no thread of the earlier node, which could still write to its directory."""
+    """Restart the node by `exec`.
+
+    The process keeps its id, but no thread of the earlier node, which could still write to its directory.
+    """
     sys.stdout.flush()
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 

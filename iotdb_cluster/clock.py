@@ -6,20 +6,23 @@ from contextvars import ContextVar
 from typing import Protocol
 
 TELL_INTERVAL_MS = 1_000
-"""A caller hears of the progress of its request at most so often."""
+"""The minimum time between two progress notifications to the caller of a request."""
 
 OnProgress = Callable[[int], bool]
-"""Follows a transfer: it gets a number of bytes that have moved, and returns False if nobody needs the rest."""
+"""A callback that follows a transfer.
+
+It gets a number of transferred bytes, and returns False if nobody needs the rest.
+"""
 
 
 class Clock(Protocol):
-    """Monotonic time for timeouts, and wall time for people and their data."""
+    """A source of monotonic time for timeouts, and of wall-clock time for people and their data."""
 
     def now_ms(self) -> int:
-        """Monotonic time in milliseconds. Its zero has no meaning."""
+        """Return the monotonic time in milliseconds. Its zero has no meaning."""
 
     def wall_ns(self) -> int:
-        """Nanoseconds since 1970 UTC. May jump in both directions."""
+        """Return the nanoseconds since 1970 UTC. The value may jump in both directions."""
 
 
 class MonotonicClock:
@@ -31,7 +34,7 @@ class MonotonicClock:
 
 
 class RequestProgress:
-    """When a transfer last advanced for which one request waits (docs/internals/consensus.md, "Slow links").
+    """The time at which a request's transfer last advanced (docs/internals/consensus.md, "Slow links").
 
     Each thread has one, and only that thread notes progress. It prolongs the deadlines of `Deadline.after_silence`.
     The thread of a connection also passes it on with `tell_caller`, which returns False if the caller has left.
@@ -47,7 +50,7 @@ class RequestProgress:
 
     @staticmethod
     def current() -> "RequestProgress":
-        """That of this thread. In the simulator, each task has its own."""
+        """Return the progress object of this thread, creating it if needed. In the simulator, each task has its own."""
         return _CURRENT.get(None) or RequestProgress().make_current()
 
     def make_current(self) -> "RequestProgress":
@@ -55,7 +58,10 @@ class RequestProgress:
         return self
 
     def note(self, now_ms: int) -> None:
-        """A request whose caller has left loses its extra time. Else clients that retry would use up all threads."""
+        """Record that the transfer has advanced, and tell the caller at most once per `TELL_INTERVAL_MS`.
+
+        A request whose caller has left loses its extra time. Otherwise clients that retry would use up all threads.
+        """
         if self._tell_at_ms is None or now_ms >= self._tell_at_ms:
             self._tell_at_ms = now_ms + TELL_INTERVAL_MS
             self._is_awaited = self._tell_caller()
@@ -66,7 +72,10 @@ _CURRENT: ContextVar[RequestProgress] = ContextVar("request_progress")
 
 
 class Deadline:
-    """The monotonic time at which a call gives up. Every step of the call shares it. The earlier one is the lesser."""
+    """The monotonic time at which a call gives up.
+
+    All steps of the call share it. An earlier deadline compares as less.
+    """
 
     __slots__ = ("_first_ms", "_progress", "_silence_ms")
 
@@ -81,7 +90,7 @@ class Deadline:
 
     @classmethod
     def after_silence(cls, clock: Clock, timeout_ms: int) -> "Deadline":
-        """A deadline whose timeout begins again whenever the present request makes progress."""
+        """Create a deadline whose timeout restarts whenever the current request makes progress."""
         return cls(clock.now_ms() + timeout_ms, RequestProgress.current(), timeout_ms)
 
     @property
@@ -92,11 +101,14 @@ class Deadline:
         return max(self._first_ms, progress.at_ms + self._silence_ms)
 
     def fixed(self) -> "Deadline":
-        """The deadline as it is now. Retries need that: a request that is sent again and again makes no progress."""
+        """Return a copy that progress no longer extends.
+
+        Retries need such a deadline, because sending a request again and again is no real progress.
+        """
         return Deadline(self.at_ms)
 
     def left_ms(self, now_ms: int) -> int:
-        """Remaining milliseconds, at least 0."""
+        """Return the remaining milliseconds, at least 0."""
         return max(0, self.at_ms - now_ms)
 
     def has_passed(self, now_ms: int) -> bool:

@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from enum import IntEnum
 
 WARNING = "warning: "
-"""Begins the message of a status that reports success, if the user should see it."""
+"""The prefix of the message of a successful status, if the user should see that message."""
 
 OVERLOADED = "the node is overloaded: "
-"""Begins the message of `Overloaded`. Clients recognize that error by it, so it never changes."""
+"""The prefix of the message of `Overloaded`. Clients recognize the error by this prefix, so it never changes."""
 
 
 class StatusCode(IntEnum):
-    """Codes of `TSStatusType.code` in the mirrored interface."""
+    """The status codes of IoTDB 0.10's Thrift interface, as sent in `TSStatusType.code`."""
 
     SUCCESS_STATUS = 200
     STILL_EXECUTING_STATUS = 201
@@ -49,7 +49,7 @@ class StatusCode(IntEnum):
 
 
 class ErrorKind(IntEnum):
-    """Tells errors of one status code apart, so that a caller on another machine need not read their messages.
+    """A subtype of a status code, with which a remote caller tells errors apart without parsing their messages.
 
     The numbers are sent, so they never change. They lie above the types that Thrift defines for its own exceptions.
     """
@@ -76,7 +76,7 @@ class ClusterError(Exception):
 
 
 class RequestError(ClusterError):
-    """An error that is answered with a code and a message. The node continues."""
+    """An error that fails one request, whose caller gets a code and a message. The node continues."""
 
     code: StatusCode = StatusCode.EXECUTE_STATEMENT_ERROR
     kind: ErrorKind | None = None
@@ -88,16 +88,16 @@ class RequestError(ClusterError):
             self.code = code
 
     def __str__(self) -> str:
-        """The text that Thrift clients see: `702 NO_LEADER: what happened`."""
+        """Return the text that Thrift clients see: `702 NO_LEADER: what happened`."""
         return f"{int(self.code)} {self.code.name}: {self.message}"
 
 
 class MalformedInput(RequestError):
-    """Bytes from a socket, a peer or a file with a wrong layout."""
+    """Bytes from a socket, a peer or a file do not have the expected layout."""
 
 
 class UnknownVersion(MalformedInput):
-    """Undamaged bytes that a later release wrote."""
+    """The bytes are undamaged, but a later release wrote them in a layout that this release does not know."""
 
 
 class PathIllegal(RequestError):
@@ -127,7 +127,7 @@ class AliasExists(PathExists):
 
 
 class StorageGroupsBelow(PathExists):
-    """A database that is to be created above others."""
+    """The database to be created would lie above existing databases."""
 
 
 class StorageGroupExists(PathExists):
@@ -175,7 +175,7 @@ class WrongType(ValueRefused):
 
 
 class TypeChanged(RequestError):
-    """A series was widened after a reader had found it. The reader must begin again."""
+    """The type of a series was widened after a reader had looked it up. The reader must begin again."""
 
     kind = ErrorKind.TYPE_CHANGED
 
@@ -254,7 +254,7 @@ class ReadOnly(NoLeader):
 
 
 NO_EFFECT_CODES = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.NOT_LOGIN_ERROR})
-"""These codes promise that a request had no effect, so clients repeat it by themselves."""
+"""The status codes which promise that a request had no effect, so that clients retry it automatically."""
 
 
 class SlotMoving(NoLeader):
@@ -295,8 +295,8 @@ class MemoryNotFlushed(DiskNearlyFull):
 class TooManySeries(RequestError):
     """New series would exceed `series_memory_limit_mb`.
 
-    Its code is none that writers repeat, because they would stop writing the existing series. It is not that of a
-    wrong type either, for which a continuous query would leave a series out for good.
+    The status code is not one that writers retry, because they would then stop writing the existing series. It is not
+    the code of a wrong type either, for which a continuous query would skip a series permanently.
     """
 
     kind = ErrorKind.TOO_MANY_SERIES
@@ -309,7 +309,9 @@ class Busy(RequestError):
 
 
 class Overloaded(Busy, NoLeader):
-    """The request has waited in vain behind other work. Programs that catch `NoLeader` to try again catch this, too.
+    """The request was refused after it had waited too long behind other work.
+
+    Programs that catch `NoLeader` to try again catch this, too.
 
     The statuses of IoTDB's interface have no field for a kind, so the message begins with `OVERLOADED`.
     """
@@ -320,7 +322,7 @@ class Overloaded(Busy, NoLeader):
 
     @classmethod
     def matches(cls, code: int, message: str) -> bool:
-        """True if a node has sent this error."""
+        """Tell whether a status code and a message from a node stand for this error."""
         return code == cls.code and message.startswith(OVERLOADED)
 
 
@@ -337,7 +339,7 @@ class JobFailed(RequestError):
 
 
 class UnknownGroup(RequestError):
-    """This node is in no group with that header."""
+    """This node is not a member of the data group that the request names by its header node."""
 
 
 class NoReplica(UnknownGroup):
@@ -347,7 +349,10 @@ class NoReplica(UnknownGroup):
 
 
 class WrongGroup(UnknownGroup):
-    """Another data group holds the series. Clients of the mirrored calls get 400, and other nodes `SlotMoving`."""
+    """Another data group holds the series.
+
+    Callers of IoTDB 0.10's methods get code 400, and other nodes get `SlotMoving`.
+    """
 
     kind = ErrorKind.SLOT_MOVED
 
@@ -431,7 +436,7 @@ class StorageFailure(Fault):
 
     @property
     def is_bad_sector(self) -> bool:
-        """True if only this part of the file is lost."""
+        """True if the cause is an I/O error (EIO), so that only this part of the file is lost."""
         return isinstance(self.__cause__, OSError) and self.__cause__.errno == errno.EIO
 
 
@@ -446,7 +451,7 @@ class Corruption(Fault):
         self.path = path
         self.offset = offset
         self.what = what
-        """The damage alone, without file, offset and advice."""
+        """The description of the damage, without the file, the offset and the advice."""
 
 
 class UnreadableEntry(Fault):
@@ -464,9 +469,10 @@ class LogDiverged(Fault):
 
 
 class UnfitReplica(LogDiverged):
-    """Some disk of a group has forgotten entries, and this replica must not go on. The Raft core knows no `group`.
+    """This replica must stop, because the disk of some member of its group has lost log entries.
 
-    `was_told` is true if another member said so, which proves that the cluster has format 5.
+    `group` is None if the Raft core raises the error, because the core does not know its group. `was_told` is true if
+    another member reported the problem, which proves that the cluster has format 5.
     """
 
     def __init__(self, message: str, *, group: int | None = None, was_told: bool = False) -> None:

@@ -9,7 +9,7 @@ from iotdb_cluster.types.status.report import SECONDS, Sample
 
 
 class Durations:
-    """How long something took, by size. May be used from any thread."""
+    """A histogram of durations, with the buckets of `SECONDS`. Any thread may use it."""
 
     __slots__ = ("_counts", "_guard", "_sum_s")
 
@@ -19,7 +19,7 @@ class Durations:
         self._sum_s = 0.0
 
     def add(self, seconds: float) -> None:
-        """One more."""
+        """Record one duration in the histogram."""
         place = bisect_left(SECONDS, seconds)
         # Without the lock two threads could make a count fall, which reads like a restart.
         with self._guard:
@@ -27,18 +27,18 @@ class Durations:
             self._sum_s += seconds
 
     def sample(self, name: str, **labels: str) -> Sample:
-        """The sum so far."""
+        """Return the current bucket counts and the sum of all durations as a metric sample."""
         with self._guard:
             return Sample(name, labels, self._sum_s, tuple(self._counts))
 
 
 class Metrics:
-    """All counts of one node. May be used from any thread."""
+    """All counters and histograms of one node. Any thread may use them."""
 
     def __init__(self, measure: Callable[[], list[Sample]] = list) -> None:
         self.log_syncs = Durations()
         self.points_applied = 0
-        """Changed in turns only."""
+        """The points that this node's replicas have applied. It changes only in a turn of the replication runtime."""
         self._measure = measure
         self._started_at_s = time.time()
         self._calls: dict[tuple[str, str], Durations] = {}
@@ -47,21 +47,21 @@ class Metrics:
         self._guard = threading.Lock()
 
     def calls(self, service: str, method: str) -> Durations:
-        """How long a method took, from its decoded call to its answer."""
+        """Return the histogram of how long a method takes, from its decoded call to its response."""
         return self._calls.get((service, method)) or self._calls.setdefault((service, method), Durations())
 
     def round_trips(self, peer: str) -> Durations:
-        """How long another node took to answer."""
+        """Return the histogram of how long another node takes to respond."""
         return self._round_trips.get(peer) or self._round_trips.setdefault(peer, Durations())
 
     def refused(self, service: str, method: str, code: int) -> None:
-        """A call was answered by an error."""
+        """Count a call that was answered with an error."""
         key = (service, method, code)
         with self._guard:
             self._refusals[key] = self._refusals.get(key, 0) + 1
 
     def samples(self) -> Iterator[Sample]:
-        """All of it, for the report."""
+        """Yield all metrics of the node, for its status report."""
         yield Sample("process_start_time_seconds", {}, self._started_at_s)
         yield self.log_syncs.sample("log_sync_seconds")
         yield Sample("points_applied_total", {}, self.points_applied)

@@ -158,7 +158,10 @@ MOVED_MODULES: Mapping[str, str] = {
     "types.placeholders": "types.helpers.placeholders",
     "types.sizes": "types.helpers.sizes",
 }
-"""Old paths with their new ones. A package takes its modules along, and a new path may have moved again."""
+"""The new path of each module or package that has moved, by its old path.
+
+A package takes its modules along, and a new path may have moved again.
+"""
 
 
 def present_name(name: str) -> str:
@@ -182,13 +185,13 @@ class _AliasLoader:
         self._loader: Any = present.loader
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """Python makes an empty module, which `exec_module` replaces."""
+        """Let Python create an empty module, which `exec_module` replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         sys.modules[module.__name__] = import_module(self._name)
 
     def get_code(self, name: str) -> CodeType:
-        """`python -m` runs this code."""
+        """Return the code of the module at its new path, which `python -m` runs."""
         code: CodeType = self._loader.get_code(self._name)
         return code
 
@@ -209,7 +212,7 @@ class _MovedModuleFinder:
 
 
 def serve_old_paths() -> None:
-    """Put the finder before Python's own.
+    """Install the import hook that resolves old module paths, ahead of Python's own finders.
 
     Python's finder would load a second copy of each module below a moved package. It would also take an old directory,
     in which an upgrade has left only `__pycache__`, for an empty package.

@@ -14,10 +14,11 @@ from iotdb_cluster.errors import OutcomeUnknown
 T = TypeVar("T")
 
 LOOK_MS = 500
-"""A request that waits for the transfer of another thread looks this often whether that has advanced."""
+"""How often a request that waits for another thread's transfer checks whether the transfer has advanced."""
 
 Suspension: TypeAlias = "Pending[Any] | Within[Any]"
-"""A waiting coroutine yields this. Resume it when its `pending` is done, or its `deadline`, if any, has passed."""
+"""What a waiting coroutine yields. Resume the coroutine when `pending` is done, or when `deadline`, if any, has passed.
+"""
 
 
 class Pending(Generic[T]):
@@ -48,18 +49,21 @@ class Pending(Generic[T]):
 
     @property
     def error(self) -> BaseException | None:
-        """Why it failed; None if it has not."""
+        """The error with which this future has failed, or None if it has not failed."""
         return self._error if self.done else None
 
     def resolve(self, value: T) -> bool:
-        """Settle with a value. False if it was settled before. Callbacks run in this thread."""
+        """Settle the future with a value, and run its callbacks in this thread.
+
+        Return False if it was settled before.
+        """
         return self._settle(value, None)
 
     def fail(self, error: BaseException) -> bool:
         return self._settle(None, error)
 
     def result(self) -> T:
-        """Return the value or raise the error. It must be done."""
+        """Return the value or raise the error. The future must be settled already."""
         if self._callbacks is not None:
             raise RuntimeError("the result of a pending value was read before it was settled")
         if self._error is not None:
@@ -67,7 +71,7 @@ class Pending(Generic[T]):
         return cast(T, self._value)
 
     def add_done_callback(self, callback: "Callable[[Pending[T]], None]") -> None:
-        """Call `callback(self)` once it is settled, in the settling thread. The callback must not raise."""
+        """Call `callback(self)` once the future is settled, in the settling thread. The callback must not raise."""
         with self._guard:
             if self._callbacks is not None:
                 self._callbacks.append(callback)
@@ -78,7 +82,7 @@ class Pending(Generic[T]):
         """Start the work that a wait would start, if there is any."""
 
     def block(self, timeout_s: float | None) -> bool:
-        """Block until it is settled or the time is over. True if it is settled."""
+        """Block until the future is settled or the timeout is over. Return True if it is settled."""
         if self.done:
             return True
         # A lock that `wake` releases is the cheapest way to wake up one thread.
@@ -97,13 +101,13 @@ class Pending(Generic[T]):
         return self.done
 
     def wait(self, timeout_s: float | None = None) -> T:
-        """Block for the value. Raises its error, or `OutcomeUnknown` after `timeout_s`."""
+        """Block until the value arrives, and return it. Raises its error, or `OutcomeUnknown` after `timeout_s`."""
         if not self.block(timeout_s):
             raise OutcomeUnknown(f"no answer within {timeout_s} s")
         return self.result()
 
     def within(self, deadline: Deadline, error: Exception | None = None) -> "Within[T]":
-        """Await it until `deadline`, then raise `error` (by default `OutcomeUnknown`)."""
+        """Return an awaitable that waits until `deadline`, then raises `error` (by default `OutcomeUnknown`)."""
         return Within(self, deadline, error)
 
     def __await__(self) -> Generator[Suspension, None, T]:
@@ -165,7 +169,7 @@ class BlockingCall(Pending[T]):
             self.fail(error)
 
     def block(self, timeout_s: float | None) -> bool:
-        """Carry out the call in this thread. It is settled afterwards."""
+        """Carry out the call in this thread. The call is settled afterwards."""
         self.begin()
         receive, self._receive = self._receive, None
         if receive is not None:
@@ -218,7 +222,7 @@ class _Started(Generic[T]):
 
 
 class ChangeSignal:
-    """Wakes up all waiting callers after a change. Thread-safe.
+    """A signal that wakes up all waiting callers after a change. Thread-safe.
 
     To miss no change, call `upcoming()` first, then look at the state, then wait.
     """
@@ -227,7 +231,7 @@ class ChangeSignal:
         self._upcoming: Pending[None] = Pending()
 
     def upcoming(self) -> Pending[None]:
-        """Resolved by the next `notify`."""
+        """Return the future that the next `notify` resolves."""
         return self._upcoming
 
     def notify(self) -> None:
@@ -272,9 +276,9 @@ async def while_advancing(
 
 
 def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:
-    """The pause after attempt 0, 1, 2 and so on. It doubles each time, up to `longest_ms`.
+    """Return the pause after attempt 0, 1, 2 and so on, which doubles each time up to `longest_ms`.
 
-    Without it, the waiting callers would flood the cluster with retries during a failover.
+    Without the pause, the waiting callers would flood the cluster with retries during a failover.
     """
     return min(first_ms << min(attempt, 16), max(first_ms, longest_ms))
 

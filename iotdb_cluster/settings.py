@@ -24,11 +24,11 @@ from iotdb_cluster.types.zones import zone_fault
 
 T = TypeVar("T", int, bool, str)
 Check = Callable[[Any], str | None]
-"""Returns the rule that a value breaks, or None if the value is allowed."""
+"""A validator of a setting. It returns the rule that a value breaks, or None if the value is allowed."""
 
 
 SECRET_VARIABLE = "IOTDB_CLUSTER_SECRET"
-"""This environment variable overrides `cluster_secret`."""
+"""The environment variable that overrides `cluster_secret`."""
 
 SECRET_MIN_CHARACTERS = 16
 
@@ -56,7 +56,7 @@ class Section(Enum):
     LOGGING = "The log of the node."
 
     def setting(self, default: T, meaning: str, check: Check | None = None, *, secret: bool = False) -> T:
-        """A field of `Settings` in this section."""
+        """Declare a field of `Settings` in this section."""
         return field(default=default, repr=not secret, metadata={"section": self, "meaning": meaning, "check": check})
 
 
@@ -77,7 +77,7 @@ def _cluster_id(value: str) -> str | None:
 
 
 def host_fault(host: str) -> str | None:
-    """The error in a host name or an address (IPv6 without brackets), or None."""
+    """Return what is wrong with a host name or an address (IPv6 without brackets), or None if it is valid."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -98,7 +98,10 @@ def is_loopback(host: str) -> bool:
 
 
 def is_callable_address(host: str, port: int) -> bool:
-    """Check an address that an unproven caller has named. Sockets raise other errors than `OSError` for some."""
+    """Tell whether it is safe to connect to an address that an unauthenticated caller has named.
+
+    For some invalid addresses, sockets raise other errors than `OSError`.
+    """
     is_plain = re.fullmatch(r"(?a)(?!.*\.\.)[\w.:-]+(%\w{1,15})?", host) is not None
     return is_plain and _advertised(host) is None and 0 < port < 65_536
 
@@ -634,7 +637,7 @@ class Settings:
 
     @property
     def member_call_ms(self) -> int:
-        """Within this time, a running node calls each member of its cluster, even if it has no leader."""
+        """The time within which a running node calls each member of its cluster, even if it has no leader."""
         return 3 * self.election_timeout_max_ms
 
     @property
@@ -670,6 +673,6 @@ def check_setting(name: str, value: object, *, shown_as: str = "") -> None:
 
 
 def similar_name(name: str, known: Iterable[str]) -> str:
-    """A hint at the setting with the most similar name, to be appended to a message. Empty if there is none."""
+    """Return a hint at the setting with the most similar name, to be appended to a message. Empty if there is none."""
     near = get_close_matches(name.lower(), sorted(known), 1)
     return f"; did you mean {near[0]}?" if near else ""

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 from iotdb_cluster.errors import TlsFailed
 
 log = logging.getLogger(__name__)
-"""Not structlog, which would print into the output of programs that use a `Session`."""
+"""A standard logger, because structlog would print into the output of programs that use a `Session`."""
 
 HANDSHAKE, ALERT = b"\x16", b"\x15"
-"""Each side of TLS begins with one of these bytes. Thrift and HTTP never do."""
+"""The first bytes with which either side of TLS can begin. Thrift and HTTP never begin with them."""
 
 File = str | os.PathLike[str]
 
@@ -29,7 +29,7 @@ _REMEDIES = {
     62: _WRONG_NAME,
     64: _WRONG_NAME,
 }
-"""By OpenSSL's code for a certificate that this side refuses."""
+"""The remedy for a certificate that this side refuses, by OpenSSL's verification code."""
 _CAUSES = {
     "UNKNOWN_CA": "the other side does not trust the authority of our certificate",
     "CERTIFICATE_EXPIRED": "the other side says that our certificate has expired; renew it",
@@ -39,11 +39,11 @@ _CAUSES = {
     "UNSUPPORTED_PROTOCOL": "the other side does not speak TLS 1.2 or later",
     "KEY_VALUES_MISMATCH": "the key does not belong to the certificate",
 }
-"""By the end of OpenSSL's name for an error."""
+"""The explanation of a TLS error, by the end of OpenSSL's name for that error."""
 
 
 def cause_of(error: OSError) -> str:
-    """Why a handshake has failed or a file is of no use, with the remedy."""
+    """Explain why a handshake has failed or a certificate file is unusable, and name the remedy."""
     if isinstance(error, ssl.SSLCertVerificationError):
         remedy = _REMEDIES.get(error.verify_code, "it is not from a trusted authority; compare both sides' ca files")
         return f"the certificate is refused: {error.verify_message.rstrip('.')}; {remedy}"
@@ -56,7 +56,7 @@ def cause_of(error: OSError) -> str:
 
 
 def is_issued_for(certificate: dict[str, Any], host: str) -> bool:
-    """True if a verified certificate has this address or host name. A `*` stands for the first label."""
+    """Tell whether a verified certificate has this address or host name. A `*` stands for the first label."""
     names = certificate.get("subjectAltName", ())
     try:
         address = ipaddress.ip_address(host)
@@ -67,12 +67,12 @@ def is_issued_for(certificate: dict[str, Any], host: str) -> bool:
 
 
 class Contexts(NamedTuple):
-    """One version of the files, loaded."""
+    """The SSL contexts that were loaded from one version of the certificate files."""
 
     caller: ssl.SSLContext
     listener: ssl.SSLContext
     verifying_listener: ssl.SSLContext
-    """Requires a certificate of the caller."""
+    """The context of a listener that requires a certificate from the caller."""
 
 
 class Certificates:
@@ -91,7 +91,10 @@ class Certificates:
         self._refused_version: object = None
 
     def contexts(self) -> Contexts:
-        """Raises `TlsFailed` if the files were never usable. After a faulty change, the last good ones stay in use."""
+        """Return the SSL contexts, reloading them if the files have changed.
+
+        Raises `TlsFailed` if the files were never usable. After a faulty change, the last good files stay in use.
+        """
         version = [_version_of(file) for file in self.files if file]
         with self._lock:
             if self._loaded is None:
@@ -131,7 +134,10 @@ class Certificates:
 
 
 class CheckedCertificates(Certificates):
-    """Takes no files that others would refuse from `host`. It finds that out by a handshake with itself, in memory."""
+    """Certificates that reject files which other machines would not accept from `host`.
+
+    The check is a handshake with itself, in memory.
+    """
 
     def __init__(
         self, *files: File | None, host: str | None, is_caller: bool = False, keeps_authority: bool = False
@@ -141,12 +147,12 @@ class CheckedCertificates(Certificates):
         self._authorities: set[object] = set()
 
     def expires_at_s(self) -> float:
-        """When the first certificate of the chain in use expires, in seconds since 1970."""
+        """Return when the first certificate of the chain in use expires, in seconds since 1970."""
         self.contexts()
         return self._expires_at_s
 
     def renew_at_s(self) -> float:
-        """From when on `status` asks for the renewal of a certificate of that chain."""
+        """Return the time from which `status` asks for the renewal of a certificate in the chain in use."""
         self.contexts()
         return self._renew_at_s
 
@@ -176,13 +182,16 @@ class CheckedCertificates(Certificates):
 
 
 def _log_event(level: int, event: str, **values: object) -> None:
-    """Nodes and gateways log the event with its values as keys. Other programs get all of it as one message."""
+    """Log an event through the standard logger.
+
+    Nodes and gateways log the event with its values as keys. Other programs get all of it as one message.
+    """
     text = ", ".join(f"{key}={value}" for key, value in values.items())
     log.log(level, "%s: %s", event, text, extra={"event": event, **values})
 
 
 def _authorities_in(file: File | None) -> list[dict[str, Any]]:
-    """The intermediate certificates in the file of a chain."""
+    """Return the intermediate certificates in the file of a chain."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(file)
@@ -192,7 +201,7 @@ def _authorities_in(file: File | None) -> list[dict[str, Any]]:
 
 
 def _chain_of(certificate: dict[str, Any], authorities: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """A certificate and its issuers, as far as they are known. Each of them must be valid (RFC 5280, 6.1.3)."""
+    """Return a certificate and its issuers, as far as they are known. Each of them must be valid (RFC 5280, 6.1.3)."""
     chain = [certificate]
     while issuers := [each for each in authorities if each["subject"] == chain[-1]["issuer"]]:
         # A renewed authority keeps its name, and a verifier takes the version that is still valid.
@@ -204,7 +213,7 @@ def _chain_of(certificate: dict[str, Any], authorities: list[dict[str, Any]]) ->
 
 
 def renewal_of(certificate: dict[str, Any]) -> float:
-    """When a certificate should be renewed: a fifth of its life before its end, from 30 days to half a year.
+    """Return when a certificate should be renewed: a fifth of its life before its end, from 30 days to half a year.
 
     Nobody may look at a node for months. But a certificate of 90 days must not cause a standing warning.
     """
@@ -229,19 +238,25 @@ def _refuse_passphrase() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """How a port or a caller uses TLS. None in its place means: not at all."""
+    """The TLS configuration of a port or a caller. Code that has None in its place uses no TLS."""
 
     certificates: Certificates
     is_required: bool = True
-    """If false, a port also serves plain text, and a caller uses it with a port that has no TLS."""
+    """Whether TLS is mandatory.
+
+    If false, a port also serves plain text, and a caller falls back to plain text with a port that has no TLS.
+    """
     verifies_callers: bool = False
-    """For a port: callers need a certificate."""
+    """Whether a port requires a certificate from its callers."""
     host: str | None = None
     """For a caller: the name in the other side's certificate, if it is not the one in the address."""
 
     @classmethod
     def in_mode(cls, mode: str, certificates: Certificates | None, *, verifies_callers: bool = False) -> "Tls | None":
-        """By the value of `client_tls` or `peer_tls`."""
+        """Build the configuration for a value of `client_tls` or `peer_tls`.
+
+        Return None if TLS is off or has no certificates.
+        """
         return None if mode == "off" or not certificates else cls(certificates, mode == "require", verifies_callers)
 
     def listener_context(self) -> ssl.SSLContext:

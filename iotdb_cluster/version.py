@@ -16,4 +16,4 @@ INTERFACE_VERSION = "0.10.0-SNAPSHOT"
 """The version that IoTDB 0.10 reports to clients."""
 
 CURRENT_INTERFACE_VERSION = "2.0.1"
-"""The version of Apache IoTDB whose answers today's clients get; they are shown it."""
+"""The version of Apache IoTDB that is reported to current clients, and whose responses they get."""

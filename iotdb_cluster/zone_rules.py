@@ -16,41 +16,53 @@ import tzdata  # type: ignore[import-untyped]
 UPDATE_ADVICE = "pip install --upgrade tzdata, or update the system's package tzdata, and restart the node"
 
 _loaded: dict[str, tzinfo] = {}
-"""A process reads each zone once, so its rules do not change while it runs."""
+"""The zones that this process has used, by name.
+
+A process reads each zone once, so its rules do not change while it runs.
+"""
 
 
 class _PackagedZone(ZoneInfo):
-    """A zone of the package. Python refuses to pickle a zone from a file, and with it all times in that zone."""
+    """A zone from the package `tzdata` that can be pickled.
+
+    Python refuses to pickle a zone that was read from a file, and with it all times in that zone.
+    """
 
     def __reduce__(self) -> tuple[Callable[[str], tzinfo], tuple[str]]:
         return named_zone, (self.key,)
 
 
 def rules_version() -> str:
-    """The release of the IANA database that this process follows, such as `2026b`."""
+    """Return the release of the IANA database that this process follows, such as `2026b`."""
     return max(_system_version(), str(tzdata.IANA_VERSION))
 
 
 def named_zone(name: str) -> tzinfo:
-    """Raises `ZoneInfoNotFoundError`, `ValueError` or `OSError` for a name that is no zone."""
+    """Return the time zone with this name, and remember it as in use.
+
+    Raises `ZoneInfoNotFoundError`, `ValueError` or `OSError` for a name that is no zone.
+    """
     if name not in _loaded:
         _loaded[name] = load_zone(name)
     return _loaded[name]
 
 
 def zones_in_use() -> list[str]:
-    """The names of the zones that this process has needed, in the order of their first use."""
+    """Return the names of the zones that this process has needed, in the order of their first use."""
     return list(_loaded)
 
 
 def zone_of_format_7(name: str) -> tzinfo:
-    """The zone as releases before 0.7.0 found it. Their continuous queries have computed their windows in it."""
+    """Return a zone as releases before 0.7.0 loaded it, preferring the system's files.
+
+    Their continuous queries have computed their windows in it.
+    """
     return ZoneInfo(name)
 
 
 @cache
 def zone_names() -> frozenset[str]:
-    """The names that either source has."""
+    """Return the names of all zones in the system's files or in the package `tzdata`."""
     return frozenset(zoneinfo.available_timezones())
 
 
@@ -59,19 +71,19 @@ def is_utc(name: str) -> bool:
 
 
 def system_rules_year() -> int | None:
-    """The year of the release that the system's files, and so the C library, follow. None if they do not say."""
+    """Return the year of the release that the system's files, and so the C library, follow. None if they do not say."""
     version = _system_version()
     return int(version[:4]) if version else None
 
 
 def place_names() -> list[str]:
-    """The zones of all countries, without old spellings."""
+    """Return the names of the zones of all countries, without old spellings."""
     lines = resources.files(tzdata).joinpath("zoneinfo", "zone.tab").read_text(encoding="utf-8").splitlines()
     return [line.split("\t")[2] for line in lines if not line.startswith("#")]
 
 
 def load_zone(name: str) -> tzinfo:
-    """As `named_zone`, but the zone does not count as in use.
+    """Load a zone like `named_zone`, but without counting it as in use.
 
     A mount on the link `/etc/localtime` overwrites one of the system's files, usually that of UTC. So these files are
     read only if they can have newer rules.
@@ -90,7 +102,11 @@ def packaged_names() -> frozenset[str]:
 
 @cache
 def _system_version() -> str:
-    """Empty if the system has no zone files, or does not say which. Linux has the first file, and macOS the second."""
+    """Return the IANA release of the system's zone files.
+
+    It is empty if the system has no such files, or does not name their release. Linux names it in `tzdata.zi`, and
+    macOS in `+VERSION`.
+    """
     for path in (Path(directory, name) for directory in zoneinfo.TZPATH for name in ("tzdata.zi", "+VERSION")):
         try:
             with path.open(encoding="ascii", errors="replace") as file:

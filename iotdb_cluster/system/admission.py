@@ -12,27 +12,27 @@ from iotdb_cluster.system.frame_budget import FrameBudget, Share
 from iotdb_cluster.system.statement_cost import LONG_CPU_S, StatementCost
 
 SMALL_REQUEST_BYTES = 256 * 1024
-"""A request up to this size needs no share of the budget."""
+"""The size up to which a request needs no share of the memory budget."""
 
 LIGHT_CPU_S = 0.02
-"""A statement is heavy once it has used so much CPU time in one request."""
+"""The CPU time in one request after which a statement counts as heavy."""
 
 LONG_S = 30.0
-"""After this time or `LONG_CPU_S`, a statement exchanges its permit for one for long work.
+"""The time after which a statement exchanges its permit for one for long work. `LONG_CPU_S` has the same effect.
 
 So an INTO of hours blocks no dashboard. The time is longer than a client waits by default. Otherwise statements that
 are slow only because of each other would let further ones in, and become slower still.
 """
 
 WAIT_SHARE = 0.25
-"""A request waits for at most this part of its timeout. The rest is for the work itself."""
+"""The fraction of its timeout for which a request may wait. The rest is for the work itself."""
 
 DELAYED_BYTES_PER_S = 10_000_000
-"""While a flush is behind, a large request is slowed down to this rate at most. So a stuck flush refuses nothing."""
+"""The lowest rate to which a large request is slowed down while a flush is behind. So a stuck flush refuses nothing."""
 FLUSH_POLL_S = 0.02
 
 RECENT_S = 600.0
-"""An overload is over when no request was refused for so long."""
+"""The time without a refused request after which an overload counts as over."""
 
 
 class Admission:
@@ -42,11 +42,14 @@ class Admission:
     """
 
     def __init__(self, *, budget_bytes: int = 1 << 60, permit_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
-        """By default, nothing waits."""
+        """Set the limits. The defaults are so high that nothing waits."""
         self.budget = FrameBudget(budget_bytes)
         self.client_permits = FairSemaphore(permit_count)
         self.peer_permits = FairSemaphore(permit_count)
-        """A query keeps its permit while another node reads for it. With shared permits, two nodes could deadlock."""
+        """The permits for the reads of other nodes.
+
+        A query keeps its permit while another node reads for it. With shared permits, two nodes could deadlock.
+        """
         self.long_permits = FairSemaphore(permit_count)
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
@@ -57,14 +60,17 @@ class Admission:
         self._refused_at_s = -inf
 
     def issue_ticket(self, has_client_left: Callable[[], bool]) -> "Ticket":
-        """The ticket for the connection that the calling thread serves."""
+        """Create the ticket for the connection that the calling thread serves."""
         ticket = Ticket(self, has_client_left)
         self._of_thread.ticket = ticket
         return ticket
 
     @property
     def ticket(self) -> "Ticket | None":
-        """None if the calling thread serves no connection. The node's own work never waits here."""
+        """The ticket of the calling thread, or None if that thread serves no connection.
+
+        The node's own work never waits here.
+        """
         return getattr(self._of_thread, "ticket", None)
 
     @property
@@ -73,7 +79,7 @@ class Admission:
 
     @property
     def recent_refusal_count(self) -> int:
-        """The requests that were refused in the present overload."""
+        """The number of requests that were refused in the current overload."""
         return self._refusal_count if time.monotonic() - self._refused_at_s < RECENT_S else 0
 
     def refusal(self, cause: str) -> Overloaded:
@@ -85,7 +91,10 @@ class Admission:
 
 
 class Ticket:
-    """What the running request of one connection holds. Only the thread of that connection uses it."""
+    """The memory and the permit that the running request of one connection holds.
+
+    Only that connection's thread uses it.
+    """
 
     def __init__(self, admission: Admission, has_client_left: Callable[[], bool]) -> None:
         self.wait_max_s = inf
@@ -121,7 +130,7 @@ class Ticket:
     # -- memory
 
     def reserve(self, size_bytes: int) -> None:
-        """Wait until the request may take so many more bytes. Raises `Overloaded`."""
+        """Wait until the request may take `size_bytes` more memory. Raises `Overloaded`."""
         budget = self._admission.budget
         self._share = self._share or Share()
         if budget.try_grow(self._share, size_bytes):
@@ -135,7 +144,7 @@ class Ticket:
             raise self._admission.refusal(f"other large requests filled request_memory_limit_mb {self._waited_text}")
 
     def begin_step(self, size_bytes: int) -> None:
-        """As `reserve`, for bytes that the client has yet to send."""
+        """Reserve memory like `reserve`, for bytes that the client has yet to send."""
         self.reserve(size_bytes)
         assert self._share is not None
         self._share.receives_since_s = time.monotonic()
@@ -146,7 +155,7 @@ class Ticket:
             raise self._admission.refusal("this large request arrived slowly while others waited for its memory")
 
     def end_steps(self) -> None:
-        """The request is complete. Raises `Overloaded` if its client has left while it waited."""
+        """Record that the request has fully arrived. Raises `Overloaded` if its client has left while it waited."""
         if self._share is not None:
             self._share.receives_since_s = inf
             self._wait_for_flush(self._share.held_bytes)
@@ -154,7 +163,10 @@ class Ticket:
             self._refuse_if_client_left()
 
     def _wait_for_flush(self, size_bytes: int) -> None:
-        """Tablets arrive faster than a flush encodes them. Without this delay, their points would pile up in memory."""
+        """Delay a large request while a flush is behind.
+
+        Tablets arrive faster than a flush encodes them. Without this delay, their points would pile up in memory.
+        """
         left_s = min(self._wait_limit_s(), size_bytes / DELAYED_BYTES_PER_S)
         ends_at_s = time.monotonic() + left_s
         while self._admission.is_flush_behind() and time.monotonic() < ends_at_s:
@@ -165,7 +177,10 @@ class Ticket:
 
     @contextmanager
     def measuring(self, cost: StatementCost) -> Iterator[None]:
-        """Surrounds a statement, whose `cost` decides its turn, and is updated. A failed run only tells a minimum."""
+        """Measure the CPU time of the statement inside the block, and record it in `cost`.
+
+        The cost also decides the statement's place in the queue. A failed run gives only a lower bound.
+        """
         self._cost = cost
         self._begun_at_cpu_s = time.thread_time()
         try:
@@ -180,7 +195,7 @@ class Ticket:
             self._cost.cpu_s = max(self._cost.cpu_s, time.thread_time() - self._begun_at_cpu_s)
 
     def needs_permit(self) -> bool:
-        """True if the request has become heavy since the first call of this method, and has not queued yet."""
+        """Tell whether the request has become heavy since the first call of this method, and has not queued yet."""
         if self._heavy_at_cpu_s == inf:
             return False
         cpu_s = time.thread_time()
@@ -225,7 +240,7 @@ class Ticket:
         self._heavy_at_cpu_s = inf
 
     def move_if_long(self) -> None:
-        """Leave the permit to others, if the request has had it for long and a permit for long statements is free."""
+        """Exchange the request's permit for a free one for long statements, if the request has run for long."""
         if self._held_permit is None:
             return
         self._note_cost()
@@ -251,7 +266,7 @@ class Ticket:
         return min(self.wait_max_s, timeout_s * WAIT_SHARE)
 
     def _patience_s(self, timeout_ms: float = inf) -> float:
-        """How much longer the request may wait."""
+        """Return how much longer the request may wait."""
         return self._wait_limit_s(timeout_ms) - self._waited_s
 
     @property

@@ -8,7 +8,7 @@ from threading import Lock
 from typing import Protocol
 
 TIME_SHARE = 0.25
-"""In the long run, all background work together takes at most this part of the time of one core."""
+"""The fraction of one core's time that all background work together may take in the long run."""
 
 
 class Work(StrEnum):
@@ -22,7 +22,8 @@ class Work(StrEnum):
 
 
 CREDIT_MS = {Work.FOLDS: 600_000}
-"""The debt up to which a kind goes on without a pause. Late points slow queries down until they are folded."""
+"""The debt up to which a kind of work goes on without a pause. Late points slow queries down until they are compacted.
+"""
 
 _Account = tuple[Work, int | None]
 
@@ -32,7 +33,7 @@ class _Clock(Protocol):
 
 
 class BackgroundTime:
-    """Says when each kind of work may take its next step. For any thread.
+    """A rate limiter that decides when each kind of background work may take its next step. Any thread may use it.
 
     The duration of a step becomes a debt of its account, and the next step waits until that is paid. Passing time pays
     `TIME_SHARE` of itself, in equal parts to all accounts with debts. So an account alone gets the whole budget, and no
@@ -50,7 +51,7 @@ class BackgroundTime:
         self._pending_files: dict[Work, int] = {}
 
     def wait_ms(self, work: Work, group: int | None = None) -> int:
-        """The least time until the next step; 0 if it may begin now. Ask again afterwards."""
+        """Return the minimum time until the next step, or 0 if the step may begin now. Ask again after waiting."""
         with self._lock:
             self._pay()
             excess_ms = self._debts_ms.get((work, group), 0) - CREDIT_MS.get(work, 0)
@@ -60,7 +61,7 @@ class BackgroundTime:
         return self.wait_ms(work, group) == 0
 
     def charge(self, work: Work, spent_ms: int, group: int | None = None) -> None:
-        """Record a step that has just ended."""
+        """Add the duration of a step that has just ended to the debt of its account."""
         with self._lock:
             self._pay()
             self._debts_ms[work, group] = self._debts_ms.get((work, group), 0) + spent_ms

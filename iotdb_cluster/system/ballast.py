@@ -21,18 +21,24 @@ BALLAST_FILE = "ballast"
 """The one file of releases before 0.8.0. It counts as ballast, and is used up first."""
 
 SLACK_BYTES = 1 << 20
-"""The ballast leaves so much free, for the records of the file system, and for small files such as the process id."""
+"""The space that the ballast leaves free, for the file system's records, and for small files such as the process id."""
 
 _PIECE_BYTES = 1 << 20
 _PIECES_OF_ONE_SIZE = 128
-"""Then the size doubles. So even a large reserve has few files, and each is a small part of it."""
+"""The number of pieces after which their size doubles.
+
+So even a large reserve has few files, and each is a small part of it.
+"""
 
 _STAT_BLOCK_BYTES = 512
 _T = TypeVar("_T")
 
 
 class Ballast:
-    """The ballast of a node's directory. For any thread; only the process that has locked the directory changes it."""
+    """The files that reserve disk space in a node's directory.
+
+    Any thread may use this object, but only the process that has locked the directory changes the files.
+    """
 
     def __init__(self, root: Path) -> None:
         self.beside = FreeSpace(root)
@@ -45,11 +51,11 @@ class Ballast:
         self._probe_count = 0
 
     def size(self) -> int:
-        """The space that it holds. A sparse copy of a file holds none, whatever its length."""
+        """Return the disk space that the ballast holds. A sparse copy of a file holds none, whatever its length."""
         return _held_bytes(self._old_file) + sum(self._pieces().values())
 
     def free_bytes(self) -> int:
-        """The bytes that the node may still write."""
+        """Return the bytes that the node may still write, including those that the ballast holds."""
         return self.beside.free_bytes() + self.size()
 
     def is_needed_for(self, count: int) -> bool:
@@ -74,13 +80,16 @@ class Ballast:
             before_repeat()
 
     def _take_in_advance(self, count: int) -> None:
-        """A file server may accept a write without room, and refuse its sync. Then it is too late to make room."""
+        """Free ballast before a write that needs it.
+
+        A file server may accept a write without having the space, and refuse its sync. Then it is too late to free any.
+        """
         if self.is_needed_for(count):
             self.give_up(count + SLACK_BYTES)
         self.beside.note_change(-count)
 
     def _make_room(self, count: int, probe_count: int) -> bool:
-        """An action was refused. True if it may succeed now."""
+        """Free ballast after an action was refused for lack of space. Return True if the action may succeed now."""
         with self._lock:
             if probe_count != self._probe_count:
                 return True  # Our own probe may have held the space.
@@ -96,7 +105,7 @@ class Ballast:
             self._probe_count += 1
 
     def give_up(self, count: int) -> bool:
-        """Free up to so many bytes. False if none were left."""
+        """Free about `count` bytes of the ballast. Return False if no ballast was left."""
         with self._lock:
             before = self.size()
             if not before:
@@ -114,7 +123,7 @@ class Ballast:
             return True
 
     def _pieces(self) -> Mapping[int, int]:
-        """The space that each piece holds, by its number. It is asked for often, and seldom changes."""
+        """Return the space that each piece holds, by its number. It is asked for often, and seldom changes."""
         try:
             changed_ns = self._directory.stat().st_mtime_ns
             listing = self._listing
@@ -128,7 +137,7 @@ class Ballast:
         return listing[1]
 
     def _commit_deletions(self) -> None:
-        """ext4 gives freed blocks to other files only after it has committed its journal."""
+        """Sync the ballast's directory, because ext4 reuses freed blocks only after it has committed its journal."""
         if not self._directory.exists():
             return
         descriptor = os.open(self._directory, os.O_RDONLY | os.O_CLOEXEC)
@@ -157,7 +166,10 @@ class Ballast:
             self._allocate(self.size() + size)
 
     def grow_to(self, wanted: int) -> bool:
-        """Take free space until it has this size, or only the slack is left. False if the file system cannot."""
+        """Grow the ballast to this size, or until only the slack is free.
+
+        Return False if the file system cannot reserve space.
+        """
         with self._lock:
             before = self.size()
             size = min(wanted, self.free_bytes() - SLACK_BYTES)
@@ -209,7 +221,7 @@ def _allocate_file(path: Path, length: int) -> None:
 
 
 def free_bytes_of_node(root: Path) -> int:
-    """Like `Ballast.free_bytes`, for a confined process, which may look a file up but not list a directory.
+    """Compute `Ballast.free_bytes` in a confined process, which may look a file up but not list a directory.
 
     Pieces are added and deleted at the end of their numbers. Those after a missing one do not count.
     """

@@ -31,7 +31,7 @@ def _direct_value(value: Any, descriptor: Any) -> Any:
 
 
 def _is_text(value: object) -> bool:
-    """Arguments that are not ASCII may have bytes that could not be decoded."""
+    """Tell whether a value is an ASCII string. Other arguments may have bytes that could not be decoded."""
     return isinstance(value, str) and value.isascii()
 
 
@@ -44,7 +44,10 @@ class _DirectOption(TyperOption):
 
 
 def _made_direct(parameters: list[Any]) -> list[Any]:
-    """Typer offers no way to choose the class of an option, so this changes the class afterwards."""
+    """Make the optional options accept simple values directly.
+
+    Typer offers no way to choose the class of an option, so this changes the class afterwards.
+    """
     for parameter in parameters:
         # The versions of Typer that do not use pydantic have no descriptors.
         if type(parameter) is TyperOption and hasattr(parameter, "type_descriptor") and not parameter.required:

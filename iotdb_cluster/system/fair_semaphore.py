@@ -10,7 +10,7 @@ from math import inf
 from iotdb_cluster.system.statement_cost import StatementCost
 
 POLL_S = 0.25
-"""A waiting query checks this often whether it should give up. Each check interrupts the queries that compute."""
+"""How often a waiting query checks whether it should give up. Each check interrupts the queries that compute."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -49,7 +49,7 @@ class FairSemaphore:
             return len(self._taken) < self._count and sum(permit.user == user for permit in self._taken) < self._share
 
     def try_take(self, user: str) -> Permit | None:
-        """A permit if there is one at once."""
+        """Take a permit if one is available at once, and otherwise return None."""
         permit = self._enqueue(Permit(user))
         if permit.granted.is_set():
             return permit
@@ -59,7 +59,7 @@ class FairSemaphore:
     def take(
         self, user: str, gives_up: Callable[[], bool], cost: StatementCost | None = None, ends_at_s: float = inf
     ) -> Permit | None:
-        """Wait for a permit. None as soon as `gives_up` is true. That function may also raise."""
+        """Wait for a permit. Return None as soon as `gives_up` returns true. `gives_up` may also raise."""
         permit = self._enqueue(Permit(user, cost or StatementCost(), ends_at_s))
         try:
             while not gives_up():
@@ -73,7 +73,10 @@ class FairSemaphore:
         return None
 
     def free(self, permit: Permit) -> None:
-        """This does nothing for a permit that is free already, or is not one of these."""
+        """Release a permit.
+
+        This does nothing for a permit that is free already, or that belongs to another semaphore.
+        """
         with self._guard:
             self._taken.discard(permit)
             if permit in self._waiting:
@@ -87,14 +90,17 @@ class FairSemaphore:
         return permit
 
     def _grant(self) -> None:
-        """Only the threads that get a permit wake up, because hundreds may wait."""
+        """Hand the free permits to waiting queries.
+
+        Only the threads that get a permit wake up, because hundreds may wait.
+        """
         while self._waiting and len(self._taken) < self._count and (first := self._next_in_turn()):
             self._waiting.remove(first)
             self._taken.add(first)
             first.granted.set()
 
     def _next_in_turn(self) -> Permit | None:
-        """Among equals, it is the one that has waited longest."""
+        """Choose the waiting query that runs next, if any may. Among equals, it is the one that has waited longest."""
         held = Counter(permit.user for permit in self._taken)
         with_costly = {permit.user for permit in self._taken if permit.cost.is_costly}
         now_s = time.monotonic()

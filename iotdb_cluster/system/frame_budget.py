@@ -9,29 +9,30 @@ from math import inf
 from iotdb_cluster.system.fair_semaphore import POLL_S
 
 STEP_BYTES = 1024 * 1024
-"""A request reserves its memory in such steps while it arrives. So a length that is only announced holds little."""
+"""The step in which a request reserves memory while it arrives. So a length that is only announced holds little memory.
+"""
 
 SLOW_STEP_S = 1.0
-"""A sender is slow if it needs longer for a step."""
+"""The time for one step beyond which a sender counts as slow."""
 
 SLOW_SHARE = 0.25
-"""Slow senders may keep this part of the budget while others wait. So a slow link works on a busy node, too."""
+"""The fraction of the budget that slow senders may keep while others wait. So a slow link works on a busy node, too."""
 
 
 @dataclass(eq=False)
 class Share:
-    """The memory of one request."""
+    """The part of the memory budget that one request holds."""
 
     held_bytes: int = 0
     wanted_bytes: int = 0
-    """The bytes for which it waits."""
+    """The additional bytes for which the request waits."""
     receives_since_s: float = inf
-    """When it got the room for the step that is arriving. Infinite while it does not wait for its sender."""
+    """When the request got the memory for the step that is arriving. Infinite while it does not wait for its sender."""
     granted: threading.Event = field(default_factory=threading.Event)
 
 
 class FrameBudget:
-    """Grants memory to the oldest request first. Any thread may use it.
+    """A memory budget for large requests, which serves the oldest request first. Any thread may use it.
 
     Incomplete requests could fill the budget and wait for each other, and a request may be larger than the budget. So
     one request at a time is the *overdraft*: it does not count, and never waits.
@@ -43,7 +44,7 @@ class FrameBudget:
         self._limit_bytes = limit_bytes
         self._guard = threading.Lock()
         self._counted: list[Share] = []
-        """The oldest comes first."""
+        """The requests that count against the limit, oldest first."""
         self._overdraft: Share | None = None
 
     @property
@@ -52,7 +53,7 @@ class FrameBudget:
             return sum(share.wanted_bytes > 0 for share in self._counted)
 
     def try_grow(self, share: Share, size_bytes: int) -> bool:
-        """Ask for more bytes. If that returns false, `wait` or `release` must follow."""
+        """Ask for more bytes, and return whether they were granted at once. If not, `wait` or `release` must follow."""
         with self._guard:
             share.receives_since_s = inf
             share.wanted_bytes = size_bytes
@@ -81,7 +82,10 @@ class FrameBudget:
             self._grant_in_order()
 
     def must_yield(self, share: Share) -> bool:
-        """True if the sender of this request is slow, and keeps others waiting. The largest such request goes first."""
+        """Tell whether the sender of this request is slow, and keeps others waiting.
+
+        The largest such request goes first.
+        """
         slow_since_s = time.monotonic() - SLOW_STEP_S
         if share.receives_since_s > slow_since_s or not self.waiting_count:
             return False

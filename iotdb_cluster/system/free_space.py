@@ -16,11 +16,11 @@ CANNOT_ALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL)
 
 _LEAST_STEP_BYTES = 1 << 20
 _PROBE_PRECISION = 16
-"""A probe ends when it knows the free space to one part in so many, or to the least step."""
+"""The precision of a probe: it ends when it knows the free space to one part in this many, or to the smallest step."""
 
 
 class FreeSpace:
-    """The space that this process may still take in a directory. For any thread."""
+    """The disk space that this process may still take in a directory. Any thread may use it."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -34,7 +34,7 @@ class FreeSpace:
         return self._granted_bytes is not None
 
     def reported_bytes(self) -> int:
-        """The bytes that an ordinary user may still write, as `df` shows them."""
+        """Return the bytes that an ordinary user may still write, as `df` shows them."""
         status = os.statvfs(self._root)
         return status.f_bavail * status.f_frsize
 
@@ -43,19 +43,19 @@ class FreeSpace:
         return self.reported_bytes() if granted_bytes is None else granted_bytes
 
     def note_refusal(self, count: int) -> None:
-        """The file system has refused an action that needs at most so many bytes."""
+        """Record that the file system has refused an action that needs at most `count` bytes."""
         if self.is_overstated or self.reported_bytes() >= count:
             with self._lock:
                 self._granted_bytes = 0
 
     def note_change(self, freed_bytes: int) -> None:
-        """This process has freed space, or has taken some if the number is negative."""
+        """Record that this process has freed space, or has taken some if the number is negative."""
         with self._lock:
             if self._granted_bytes is not None:
                 self._granted_bytes = max(0, self._granted_bytes + freed_bytes)
 
     def probe(self, most_bytes: int) -> None:
-        """Find out whether so many bytes are free, and otherwise how many are.
+        """Find out whether `most_bytes` are free, and otherwise how many bytes are.
 
         It asks for at most half of the reported space. So it never fills a file system that reports the truth.
         """

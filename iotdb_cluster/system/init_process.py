@@ -12,7 +12,10 @@ _SENT_BY_KERNEL = 0x80
 
 
 def run_under_init() -> None:
-    """Return in a process that is not PID 1. Call this first: before slow imports, and before any thread starts."""
+    """If this process is PID 1, fork, act as init in the parent, and return only in the child.
+
+    Call this first: before slow imports, and before any thread starts.
+    """
     if os.getpid() != 1:
         return
     forwarded = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)

@@ -14,7 +14,7 @@ _DEBUG_PRIORITY = 7
 
 
 def is_journal(stream: IO[Any]) -> bool:
-    """True if systemd has connected this stream to its journal. The variable alone may be inherited."""
+    """Tell whether systemd has connected this stream to its journal. The variable alone may be inherited."""
     if not (expected := os.environ.get("JOURNAL_STREAM")):
         return False
     try:

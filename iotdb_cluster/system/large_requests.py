@@ -1,4 +1,4 @@
-"""Large requests take turns while the node decodes and converts them."""
+"""Makes large requests run one at a time while the node decodes and converts them."""
 
 import threading
 from collections.abc import Iterator
@@ -6,7 +6,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 LARGE_BYTES = 16 * 1024
 LONGEST_WAIT_S = 0.1
-"""The largest requests take half a second each. The others, such as entries from a leader, do not wait that long."""
+"""The longest time for which a request waits for its turn.
+
+The largest requests take half a second each. The others, such as entries from a leader, do not wait that long.
+"""
 
 _TURN = threading.Lock()
 _NO_TURN = nullcontext()

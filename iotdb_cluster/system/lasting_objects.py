@@ -1,4 +1,4 @@
-"""Spares the garbage collector the objects that imports create."""
+"""Exempts the objects that imports create from garbage collection."""
 
 import gc
 from collections.abc import Iterator

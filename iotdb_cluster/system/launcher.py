@@ -16,7 +16,7 @@ _FILE = Path(__file__).absolute()
 
 
 def command_for(module: str, *arguments: str) -> list[str]:
-    """The command that runs a module of this installation as a program."""
+    """Return the command that runs a module of this installation as a program."""
     return [sys.executable, "-P", str(_FILE), module, *arguments]
 
 

@@ -1,4 +1,7 @@
-"""Only the client is portable. A node, and the commands that manage one, use calls that other systems lack."""
+"""Checks that a command runs on Linux.
+
+Only the client is portable. A node, and the commands that manage one, use calls that other systems lack.
+"""
 
 import sys
 

@@ -20,7 +20,7 @@ RESERVE_MAX_MB = 512
 class Memory(NamedTuple):
     total_mb: int
     available_mb: int
-    """What programs can still take. It includes the cache of files."""
+    """The memory that programs can still take. It includes the page cache."""
 
     @property
     def spare_mb(self) -> int:
@@ -29,7 +29,7 @@ class Memory(NamedTuple):
 
     @property
     def nominal_mb(self) -> int:
-        """The total as its owner knows it. The kernel keeps some memory for itself."""
+        """The total, rounded up to the size that the machine's owner knows. The kernel keeps some memory for itself."""
         return ceil(self.total_mb / _NOMINAL_STEP_MB) * _NOMINAL_STEP_MB
 
     def share_mb(self, divisor: int, *, least_mb: int, most_mb: int) -> int:
@@ -37,11 +37,11 @@ class Memory(NamedTuple):
 
 
 PLENTY = Memory(1 << 30, 1 << 30)
-"""Stands for the memory of a system that does not tell it, and for that of a simulated node."""
+"""A practically unlimited memory, used for a system that does not report its memory, and for a simulated node."""
 
 
 class LargeQueries:
-    """Sums up what the large queries of a node hold, because they may all grow at the same moment.
+    """The total memory of a node's large queries, which is tracked because they may all grow at the same moment.
 
     Any thread may use it. A query leaves the sum when it holds nothing, or when it is collected as garbage.
     """
@@ -59,7 +59,7 @@ class LargeQueries:
 
 
 class _Version(NamedTuple):
-    """The names in one version of control groups."""
+    """The file and field names that one version of control groups (cgroups) uses."""
 
     directory: str
     limits: tuple[str, ...]
@@ -82,11 +82,11 @@ _VERSIONS = {
         "hierarchical_memory_limit",
     ),
 }
-"""By the controller in `/proc/self/cgroup`. Version 2 names none."""
+"""The versions of control groups, by the controller in `/proc/self/cgroup`. Version 2 names none."""
 
 
 def read_memory(root: Path = Path("/")) -> Memory:
-    """The memory at this moment."""
+    """Read the total and the available memory now, as the lowest of the machine's and its control groups' figures."""
     found = [PLENTY]
     with suppress(OSError, ValueError, KeyError):
         machine_kb = _numbers_in(root / "proc/meminfo")
@@ -107,7 +107,7 @@ def read_memory(root: Path = Path("/")) -> Memory:
 
 
 def _control_groups(root: Path) -> Iterator[tuple[_Version, Path]]:
-    """The group of this process and those above it. Each of them may have a limit."""
+    """Yield the control group of this process and those above it. Each of them may have a limit."""
     lines = []
     with suppress(OSError):
         lines = (root / "proc/self/cgroup").read_text(errors="surrogateescape").splitlines()

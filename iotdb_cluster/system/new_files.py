@@ -15,7 +15,10 @@ from typing import IO, Any, TypeVar
 File = TypeVar("File", bound=IO[Any])
 
 _CANNOT_SYNC = (errno.EINVAL, errno.ENOTSUP, errno.EBADF, errno.EACCES)
-"""Some network file systems cannot sync a directory. Neither can a user who may write to it, but not list it."""
+"""The errors that mean that a directory cannot be synced.
+
+Some network file systems cannot sync a directory. Neither can a user who may write to it, but not list it.
+"""
 
 
 def write_file(file: Path, content: bytes, mode: int = 0o666, *, is_durable: bool = True) -> str:

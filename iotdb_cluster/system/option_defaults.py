@@ -18,7 +18,7 @@ DECODED_MAX_MB = 512
 """The default limit for the memory that the rows of a backup's file may need at once."""
 
 DECODED_USUAL_MB = 16
-"""A row group with only numbers needs less memory than this."""
+"""An upper bound for the memory that a row group with only numbers needs."""
 
 RESULT_FORMATS = ("table", "csv", "json", "parquet")
 """The formats in which `sql` can write a result."""

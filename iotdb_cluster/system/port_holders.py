@@ -23,7 +23,7 @@ class LocalSocket(NamedTuple):
 
 
 def sockets_on(port: int) -> Iterator[LocalSocket]:
-    """The sockets that have this local port."""
+    """Yield the sockets that have this local port."""
     for table in filter(Path.exists, _SOCKET_TABLES):
         for line in table.read_text(encoding="ascii").splitlines()[1:]:
             _, local, _, state, _, _, _, _, _, inode, *_ = line.split()
@@ -33,7 +33,10 @@ def sockets_on(port: int) -> Iterator[LocalSocket]:
 
 
 def holder_of(host: str, port: int) -> str:
-    """Describes the process that listens on an address. Empty if it is not found, as for another user's process."""
+    """Describe the process that listens on an address.
+
+    The result is empty if it is not found, as for another user's process.
+    """
     listening = [each for each in sockets_on(port) if each.is_listening]
     # Several nodes may have the same port, each on its own address.
     in_the_way = [each for each in listening if each.ip in (host, "0.0.0.0", "::")] or listening
@@ -46,7 +49,10 @@ def holder_of(host: str, port: int) -> str:
 
 
 def _ip_of(digits: str) -> str:
-    """The kernel prints an address as words of 32 bits in the byte order of the machine."""
+    """Convert an address from `/proc/net/tcp` to its usual text.
+
+    The kernel prints an address as words of 32 bits in the byte order of the machine.
+    """
     words = [int(digits[at : at + _WORD_DIGITS], 16) for at in range(0, len(digits), _WORD_DIGITS)]
     return str(ipaddress.ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words)))
 
@@ -60,7 +66,10 @@ def _open_files_of(process: Path) -> set[str]:
 
 
 def _description_of(process: Path) -> str:
-    """Of another program, only the name is shown, because its arguments may hold secrets."""
+    """Describe a process for a message.
+
+    Of another program, only the name is shown, because its arguments may hold secrets.
+    """
     words = (process / "cmdline").read_text(errors="replace").split("\0")
     if "iotdb_cluster" in words and "-c" in words[:-1]:
         conf = Path(os.readlink(process / "cwd"), words[words.index("-c") + 1])

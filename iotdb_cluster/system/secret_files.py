@@ -7,11 +7,11 @@ from iotdb_cluster.errors import CommandRefused
 
 SECRET_MAX_BYTES = 64 * 1024
 FILE_SUFFIX = "_FILE"
-"""The variable with this suffix names a file that holds the secret of the variable without it."""
+"""The suffix of a variable that names a file with a secret: `NAME_FILE` stands in for `NAME`."""
 
 
 def read_secret(file: Path, *, keeps_byte_order_mark: bool = False) -> str:
-    """The content of a file without the white space around it, such as the line break that editors add.
+    """Return the content of a file without the white space around it, such as the line break that editors add.
 
     Raises `ValueError` with the cause, which never quotes the content. Nobody can type a byte order mark as part of a
     password. But nodes of earlier releases take it for a part of the cluster secret, and all nodes must agree.
@@ -31,7 +31,10 @@ def read_secret(file: Path, *, keeps_byte_order_mark: bool = False) -> str:
 
 
 def secret_in_environment(variable: str, *, keeps_byte_order_mark: bool = False) -> str | None:
-    """The value of a variable, or else the content of the file that `VARIABLE_FILE` names. Raises `CommandRefused`."""
+    """Return the value of a variable, or else the content of the file that `VARIABLE_FILE` names.
+
+    Raises `CommandRefused`.
+    """
     value = os.environ.get(variable)
     file = os.environ.get(variable + FILE_SUFFIX)
     if value or not file:

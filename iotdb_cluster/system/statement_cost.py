@@ -3,21 +3,27 @@
 from dataclasses import dataclass
 
 COSTLY_CPU_S = 0.5
-"""Two such statements at once take twice as long each, which can be more than their clients wait."""
+"""The CPU time from which a statement counts as costly.
+
+Two such statements at once take twice as long each, which can be more than their clients wait.
+"""
 
 LONG_CPU_S = 10.0
-"""A statement that needs more is long. Others cannot wait for its end, so they run beside it."""
+"""The CPU time from which a statement counts as long. Others cannot wait for its end, so they run beside it."""
 
 SLOWDOWN = 4
-"""On a busy machine, a statement may take so many times its CPU time."""
+"""The factor by which a statement's duration may exceed its CPU time on a busy machine."""
 
 
 @dataclass(slots=True, eq=False)
 class StatementCost:
-    """All runs of a statement share this object. So those that wait learn from the one that runs."""
+    """The measured cost of a statement.
+
+    All its runs share this object, so those that wait learn from the one that runs.
+    """
 
     cpu_s: float = 0.0
-    """That of the last run that finished, or more if a later run has used more."""
+    """The CPU time of the last run that finished, or more if a later run has used more."""
 
     @property
     def is_costly(self) -> bool:
@@ -25,5 +31,5 @@ class StatementCost:
         return COSTLY_CPU_S <= self.cpu_s < LONG_CPU_S
 
     def lacking_s(self, left_s: float) -> float:
-        """How much more time a run would need to finish for certain. 0 if it has enough."""
+        """Return how much more time than `left_s` a run would need to finish for certain, or 0 if it has enough."""
         return max(0.0, SLOWDOWN * self.cpu_s - left_s) if self.is_costly else 0.0

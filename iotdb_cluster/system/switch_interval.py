@@ -7,11 +7,14 @@ USUAL_INTERVAL_S = 0.005
 """Python's default. Each waiting thread wakes up once in an interval, so a shorter one slows down many writers."""
 
 SHORT_INTERVAL_S = 0.0005
-"""A write takes the lock about 30 times. Beside a busy query, it may have to wait for a whole interval each time."""
+"""The switch interval during long computations.
+
+A write takes the lock about 30 times. Beside a busy query, it may have to wait for a whole interval each time.
+"""
 
 
 class _ShortInterval:
-    """A context for work that may compute for long. The interval is short while any thread is inside it."""
+    """A context for long computations, which shortens Python's switch interval while any thread is inside it."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()

@@ -7,7 +7,7 @@ NO_DIRECTORY = "there is no writable directory for temporary files: set TMPDIR t
 
 
 def temporary_root() -> str:
-    """Raises `FileNotFoundError`, whose `strerror` names the remedy."""
+    """Return the directory for temporary files. Raises `FileNotFoundError`, whose `strerror` names the remedy."""
     try:
         return tempfile.gettempdir()
     except FileNotFoundError:
@@ -15,5 +15,5 @@ def temporary_root() -> str:
 
 
 def temporary_directory(prefix: str) -> tempfile.TemporaryDirectory[str]:
-    """A new directory that only this user can read. Raises like `temporary_root`."""
+    """Create a new directory that only this user can read. Raises like `temporary_root`."""
     return tempfile.TemporaryDirectory(prefix=prefix, dir=temporary_root())

@@ -12,7 +12,7 @@ from structlog.typing import EventDict, ExcInfo, Processor, WrappedLogger
 
 
 def text_renderers(*, colors: bool) -> list[Processor]:
-    """The last processors of a log as text."""
+    """Return the last structlog processors of a log in text format."""
     return [_escape_strings, structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=_write_traceback)]
 
 
@@ -24,12 +24,17 @@ def _escaped(text: str) -> str:
 
 
 def _escape_strings(logger: WrappedLogger, method: str, event: EventDict) -> EventDict:
-    """The renderer shows other values by `repr`, which escapes. A stack has only lines of our own code."""
+    """Escape the string values of a log event.
+
+    The renderer shows other values by `repr`, which escapes. A stack has only lines of our own code.
+    """
     return {key: _escaped(each) if isinstance(each, str) and key != "stack" else each for key, each in event.items()}
 
 
 def _write_traceback(output: TextIO, error: ExcInfo) -> None:
-    """Unlike the default, this leaves out local variables, which are slow to show and may hold passwords.
+    """Write a traceback without local variables.
+
+    The default formatter shows them, but they are slow to format and may hold passwords.
 
     Each line is indented, so that no part of an error's message looks like an event.
     """
