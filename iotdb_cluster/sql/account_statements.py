@@ -7,7 +7,7 @@ from iotdb_cluster.sql.statements import QueryStatement, Statement
 
 
 class Grantee(StrEnum):
-    """The kinds of owners of privileges."""
+    """The kind of account that holds privileges: a user or a role."""
 
     USER = "user"
     ROLE = "role"
@@ -26,7 +26,7 @@ class DropUser(Statement):
 
 @dataclass(frozen=True, slots=True)
 class AlterUser(Statement):
-    """ALTER USER SET PASSWORD."""
+    """The statement ALTER USER ... SET PASSWORD."""
 
     user: str
     password: str = field(repr=False)
@@ -44,7 +44,7 @@ class DropRole(Statement):
 
 @dataclass(frozen=True, slots=True)
 class GrantPrivileges(Statement):
-    """GRANT USER or ROLE ... PRIVILEGES ON; names of privileges as written, in capitals.
+    """A GRANT of privileges on a path to a user or role. The privileges are named as written, but in upper case.
 
     `with_option` stands for WITH GRANT OPTION: the grantee may grant and revoke these privileges.
     """
@@ -58,10 +58,10 @@ class GrantPrivileges(Statement):
 
 @dataclass(frozen=True, slots=True)
 class RevokePrivileges(Statement):
-    """REVOKE USER or ROLE ... PRIVILEGES ON; names of privileges as written, in capitals.
+    """A REVOKE of privileges on a path from a user or role. The privileges are named as written, but in upper case.
 
-    `only_held` is for groups such as ALL and READ: the grantee need not have each of the privileges.
-    `is_all` is for ALL of the current dialect, which also means the privileges of the 2020 dialect.
+    `only_held` is set for groups such as ALL and READ, where the grantee need not have each of the privileges. `is_all`
+    is set for ALL in the current dialect, which also covers the privileges of the 2020 dialect.
     """
 
     grantee: Grantee
@@ -86,17 +86,21 @@ class RevokeRole(Statement):
 
 @dataclass(frozen=True, slots=True)
 class ListUsers(QueryStatement):
-    """LIST USER."""
+    """The statement LIST USER, which lists all users."""
 
 
 @dataclass(frozen=True, slots=True)
 class ListRoles(QueryStatement):
-    """LIST ROLE."""
+    """The statement LIST ROLE, which lists all roles."""
 
 
 @dataclass(frozen=True, slots=True)
 class ListPrivileges(QueryStatement):
-    """LIST PRIVILEGES USER or ROLE n ON path, or LIST USER or ROLE PRIVILEGES n if `path` is None."""
+    """A statement that lists the privileges of a user or role.
+
+    It is `LIST PRIVILEGES USER name ON path`, or `LIST USER PRIVILEGES name` if `path` is None. Both forms also exist
+    with ROLE.
+    """
 
     grantee: Grantee
     name: str

@@ -12,7 +12,11 @@ from iotdb_cluster.types.precision import Precision
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Window 0 begins at `boundary`. A window is due at the first run that comes at least `delay` after its end."""
+    """The time windows of a continuous query, and the times at which they are computed.
+
+    Window 0 begins at `boundary`. Each window has the length `unit`, and begins `step` after the previous one. The
+    query runs at intervals of `every`, and a window is due at the first run that comes at least `delay` after its end.
+    """
 
     boundary: int
     unit: CalendarDuration
@@ -31,16 +35,16 @@ class Schedule:
         return add_duration(self.start_of(window), self.unit, 1, self.zone, self.precision)
 
     def window_at(self, time: int) -> int:
-        """The last window that begins at or before a time, or else the first one."""
+        """Return the number of the last window that begins at or before a time, or 0 if there is none."""
         return max(0, bisect_right(self._up_to(time, self.step), time, key=self.start_of) - 1)
 
     def due(self, now: int) -> int:
-        """How many windows are due."""
+        """Return the number of windows that are due at the time `now`."""
         limit = self._run_at(self._runs_until(now) - 1) - self.delay
         return bisect_right(self._up_to(limit, self.step), limit, key=self.end_of)
 
     def due_at(self, window: int) -> int:
-        """The time at which a window becomes due."""
+        """Return the time at which a window becomes due."""
         return self._run_at(self._runs_until(self.end_of(window) + self.delay - 1))
 
     def _run_at(self, number: int) -> int:
@@ -56,7 +60,7 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True)
 class CreateContinuousQuery(Statement):
-    """CREATE CONTINUOUS QUERY. The windows of `query` have no range of times yet."""
+    """The statement CREATE CONTINUOUS QUERY. The windows of `query` have no time range yet."""
 
     name: str
     text: str
@@ -72,14 +76,14 @@ class DropContinuousQuery(Statement):
 
 @dataclass(frozen=True, slots=True)
 class TakeOverContinuousQuery(Statement):
-    """ALTER CONTINUOUS QUERY ... OWNER TO CURRENT_USER."""
+    """The statement ALTER CONTINUOUS QUERY ... OWNER TO CURRENT_USER."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class ClearContinuousQueryLosses(Statement):
-    """ALTER CONTINUOUS QUERY ... CLEAR LOSSES."""
+    """The statement ALTER CONTINUOUS QUERY ... CLEAR LOSSES."""
 
     name: str
 

@@ -1,4 +1,4 @@
-"""Expressions as a tree.
+"""The syntax tree of expressions, with functions that walk it and write it as text.
 
 Operators are calls, like those of functions: `a + 1` is a call of `+`. This keeps the number of node types small.
 """
@@ -16,7 +16,10 @@ Value = bool | int | float | str | bytes | None
 
 @value
 class Constant:
-    """A constant, with its text as written. Times are integers. A word without quotes is a string in 2020."""
+    """A constant, with its text as written.
+
+    Timestamps are integers, and in the 2020 dialect a word without quotes is a string.
+    """
 
     value: Value
     text: str
@@ -56,7 +59,7 @@ class Call:
     written: str = ""
 
     def option(self, name: str, default: str = "") -> str:
-        """The value of an option. The case of its name does not matter."""
+        """Return the value of an option, ignoring the case of its name."""
         return next((value for key, value in self.options if key.lower() == name.lower()), default)
 
 
@@ -64,19 +67,19 @@ Expression = Constant | Path | MergedSeries | Time | Call
 
 NULL = Constant(None, "null")
 END_OF_GROUP = Path("__endTime")
-"""This stands for the end time of a group, not for a series."""
+"""The pseudo-path that stands for the end time of a group, not for a series."""
 
 MIRRORED = {"=": "=", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 OPPOSITE = {"=": "!=", "!=": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
-"""For each comparison, the one with its operands swapped, and the one that is its negation."""
+"""For each comparison, `MIRRORED` has the one with its operands swapped, and `OPPOSITE` has its negation."""
 COMPARISONS = frozenset(OPPOSITE)
 
 MAX_DEPTH = 200
-"""Functions that walk an expression recurse this deep."""
+"""The maximum nesting depth of an expression. Functions that walk an expression recurse this deep."""
 
 
 def parts_of(expression: Expression) -> Iterator[Expression]:
-    """The expression and everything in it."""
+    """Yield the expression and all its subexpressions."""
     pending = [expression]
     while pending:
         part = pending.pop()
@@ -86,23 +89,23 @@ def parts_of(expression: Expression) -> Iterator[Expression]:
 
 
 def every_path(*expressions: Expression | None) -> list[str]:
-    """The paths of series in these expressions, with repeats."""
+    """Return the paths of the series in these expressions, including duplicates."""
     found = [part.path for each in expressions if each for part in parts_of(each) if isinstance(part, Path)]
     return [path for path in found if path != END_OF_GROUP.path]
 
 
 def paths_in(*expressions: Expression | None) -> list[str]:
-    """The paths of series in these expressions, without repeats."""
+    """Return the paths of the series in these expressions, without duplicates."""
     return list(dict.fromkeys(every_path(*expressions)))
 
 
 def merged_in(expression: Expression) -> list[MergedSeries]:
-    """The groups of series in an expression, without repeats."""
+    """Return each `MergedSeries` in an expression, without duplicates."""
     return list(dict.fromkeys(part for part in parts_of(expression) if isinstance(part, MergedSeries)))
 
 
 def replaced(expression: Expression, parts: Mapping[MergedSeries, Expression]) -> Expression:
-    """The expression with one series in the place of each group."""
+    """Return the expression with each `MergedSeries` replaced by its entry in `parts`."""
     if isinstance(expression, MergedSeries):
         return parts[expression]
     if not isinstance(expression, Call):
@@ -111,7 +114,7 @@ def replaced(expression: Expression, parts: Mapping[MergedSeries, Expression]) -
 
 
 def with_paths(expression: Expression, new_path: Callable[[str], str]) -> Expression:
-    """The expression with other series."""
+    """Return the expression with the path of each series replaced by the result of `new_path`."""
     if isinstance(expression, Call):
         return replace(expression, arguments=tuple([with_paths(part, new_path) for part in expression.arguments]))
     if isinstance(expression, MergedSeries):
@@ -124,9 +127,9 @@ def with_paths(expression: Expression, new_path: Callable[[str], str]) -> Expres
 def combinations(
     expression: Expression, choices: Callable[[Path], Sequence[Expression]], max_count: int
 ) -> list[Expression]:
-    """The expression with each path replaced by one of its choices, in every way.
+    """Return every expression that results from replacing each path by one of its `choices`.
 
-    Raises `OverflowError` for more than `max_count`.
+    Raises `OverflowError` if there would be more than `max_count` combinations.
     """
     if isinstance(expression, Path):
         return [expression] if expression == END_OF_GROUP else list(choices(expression))
@@ -140,7 +143,7 @@ def combinations(
 
 
 def depth_of(expression: Expression) -> int:
-    """How deep calls are nested, without recursion."""
+    """Return the nesting depth of an expression, computed without recursion."""
     deepest, level = 0, [expression]
     while level:
         deepest += 1
@@ -156,7 +159,7 @@ _PRIORITY = {
     "like": 6, "not like": 6, "regexp": 6, "not regexp": 6, "=": 7, "!=": 7, "<": 7, "<=": 7, ">": 7, ">=": 7,
     "+": 8, "-": 8, "*": 9, "/": 9, "%": 9, "not": 10, "negative": 10,
 }  # fmt: skip
-"""Operators that bind closer have a greater number."""
+"""The precedence of each operator. Operators that bind more tightly have a greater number."""
 
 _SIGNS = {"or": "|", "and": "&", "not": "!", "negative": "-"}
 
@@ -164,7 +167,7 @@ PathText = Callable[[str], str]
 
 
 def text_of(expression: Expression, path_text: PathText = current_path_text) -> str:
-    """The expression as text. Apache IoTDB names the column of an expression in this way."""
+    """Return the expression as text, in the way that Apache IoTDB names the column of an expression."""
     match expression:
         case Constant(str(), text) if text[:1] not in ("'", '"'):
             return text

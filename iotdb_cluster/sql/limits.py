@@ -1,24 +1,27 @@
-"""Limits of a statement. They bound the time and the memory to parse any text."""
+"""The size limits of a statement, which bound the time and the memory needed to parse any text."""
 
 MAX_STATEMENT_CHARACTERS = 4 << 20
-"""Characters of a statement. A single string in an INSERT may be nearly as long."""
+"""The maximum length of a statement. A single string in an INSERT may be nearly as long."""
 
 MAX_TOKENS = 6_000
-"""Tokens of a statement. A name, a number, a string, a time or a sign is one token."""
+"""The maximum number of tokens in a statement. A name, a number, a string, a timestamp or a sign is one token."""
 
 MAX_TOKENS_OF_ROWS = 300_000
-"""Tokens of an INSERT. A value and its comma are two, so this is enough for 10,000 rows of 12 measurements."""
+"""The maximum number of tokens in an INSERT.
+
+A value and its comma are two tokens, so this is enough for 10,000 rows of 12 measurements.
+"""
 
 MAX_WORD_CHARACTERS = 2_048
-"""Characters of a name, a number or a duration."""
+"""The maximum length of a name, a number or a duration."""
 
 MAX_DEPTH = 128
-"""Depth of parentheses. Functions that walk a condition recurse this deep."""
+"""The maximum nesting depth of parentheses. Functions that walk a condition recurse this deep."""
 
 MAX_PATHS = 2_000
-"""Paths in one list of a SELECT, FROM or DELETE, in a strict session."""
+"""The maximum number of paths in one list of a SELECT, FROM or DELETE, for clients of IoTDB 0.10 (strict sessions)."""
 
 MAX_CACHED_STATEMENTS = 1_000
 
 MAX_CACHED_CHARACTERS = 2_000
-"""Longer statements are not cached. With the number above, this limits the memory of the cache."""
+"""The maximum length of a cached statement. Together with `MAX_CACHED_STATEMENTS`, it limits the cache's memory."""

@@ -1,4 +1,4 @@
-"""Writes names and paths as SQL, with back quotes where they are needed."""
+"""Writes names and paths as SQL, with backticks where they are needed."""
 
 import re
 from collections.abc import Sequence
@@ -11,13 +11,13 @@ _SCRIPTS = (
     "\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef"
     "\u3001-\ud7ff\uf900-\ufdcf\ufdf0-\ufffd\U00010000-\U000effff"
 )
-"""Letters beyond ASCII. They are listed because Python's own tables change with its version."""
+"""The ranges of letters beyond ASCII. They are listed here because Python's own tables change with its version."""
 LETTER = rf"A-Za-z_{_SCRIPTS}"
 WORD = rf"{LETTER}0-9\u00b7\u0300-\u036f\u203f\u2040"
-"""Character classes for regular expressions: the first character of a name, and the others."""
+"""Character classes for regular expressions: `LETTER` for the first character of a name, `WORD` for the others."""
 
 NOT_ALONE = frozenset({"AND", "FROM", "NOT", "OR", "ROOT", "SELECT", "TIME", "WHERE"})
-"""In 2020, a measurement with such a name needs backticks, because the word alone means something else."""
+"""The keywords that need backticks as measurements in the 2020 dialect, because alone they mean something else."""
 
 _PLAIN = rf"[{LETTER}][{WORD}]*+|[0-9]++"
 _CURRENT_PLAIN = rf"(?![0-9]+(?:[eE][0-9]+)?\Z)[{WORD}]++"
@@ -28,10 +28,10 @@ _WORDS = rf"[{LETTER}][{WORD}]*+(?:\.[{LETTER}][{WORD}]*+)*+"
 
 @cache
 def compiled(expression: str, is_ascii: bool, flags: int = 0) -> re.Pattern[str]:
-    """Compile a regular expression that has `LETTER` or `WORD` in it, for ASCII texts or for all texts.
+    """Compile a regular expression that contains `LETTER` or `WORD`, either for ASCII texts or for all texts.
 
-    Python needs up to 20 ms for each class with the letters of all scripts. They cannot match in an ASCII text, so
-    they are left out for it, and most commands never pay for them.
+    Python needs up to 20 ms to compile each character class with the letters of all scripts. These letters cannot match
+    in an ASCII text, so they are left out if `is_ascii` is set, and most commands never pay that cost.
     """
     return re.compile(expression.replace(_SCRIPTS, "") if is_ascii else expression, flags)
 
@@ -41,32 +41,35 @@ def _matches(expression: str, text: str) -> bool:
 
 
 def is_plain(name: str) -> bool:
-    """True for a name that needs no quotes in a path: a word or a whole number."""
+    """Tell whether a name needs no quotes in a path, because it is a word or an integer."""
     return _matches(_PLAIN, name)
 
 
 def quoted(name: str) -> str:
-    """A name in back quotes."""
+    """Return a name in backticks."""
     return f"`{name.replace('`', '``')}`"
 
 
 def path_text(path: str) -> str:
-    """Write a stored path or pattern as SQL. Names get back quotes unless they are words or whole numbers."""
+    """Write a stored path or pattern as SQL. Names get backticks unless they are words or integers."""
     return path if _matches(_PLAIN_PATH, path) else _with_quotes(path, _PLAIN)
 
 
 def current_path_text(path: str) -> str:
-    """As `path_text`, but for the current dialect. Its names may begin with digits, but numbers need backticks."""
+    """Write a stored path as SQL in the current dialect, where a name may begin with digits.
+
+    A name that is a number needs backticks.
+    """
     return path if _matches(_WORDS, path) else _with_quotes(path, _CURRENT_PLAIN)
 
 
 def are_words(paths: Sequence[str]) -> bool:
-    """True if all nodes of these paths are words. Then no dialect writes one of them with quotes."""
+    """Tell whether all nodes of these paths are plain words, which no dialect writes with quotes."""
     return _matches(_WORDS, ".".join(paths))
 
 
 def name_text(node: str) -> str:
-    """Write a single stored node as SQL. Some keywords need back quotes if they stand alone."""
+    """Write a single stored node of a path as SQL. Some keywords need backticks if they stand alone."""
     return quoted(name_of(node)) if node.upper() in NOT_ALONE else path_text(node)
 
 
@@ -88,7 +91,7 @@ _WITH_PARENTHESES = rf"[{WORD}]+ *\([^()'\"`,]{{1,{_LONGEST_HINT}}}\)"
 
 
 def name_around(text: str, position: int) -> str | None:
-    """The name that the user probably meant, such as `press-1` or `speed (km/h)`. `position` is inside it."""
+    """Return the name around `position` that the user probably meant, such as `press-1` or `speed (km/h)`, or None."""
     calls = compiled(_WITH_PARENTHESES, text.isascii())
     for call in calls.finditer(text, max(0, position - 2 * _LONGEST_HINT), position + _LONGEST_HINT):
         if call.start() < position < call.end():
@@ -101,5 +104,5 @@ def name_around(text: str, position: int) -> str | None:
 
 
 def quotes_hint(name: str) -> str:
-    """Tell the user how to write a name that needs quotes."""
+    """Return a hint that tells the user how to write a name that needs quotes."""
     return f"if this is a name, write it in backticks: {quoted(name)}"

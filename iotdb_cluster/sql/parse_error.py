@@ -1,4 +1,4 @@
-"""The error that the parser raises. Its position becomes line and column of the message to the client."""
+"""The error that the parser raises. Its position becomes the line and column in the message to the client."""
 
 from dataclasses import dataclass
 
@@ -9,9 +9,10 @@ SHOWN_CHARACTERS = 40
 
 @dataclass(eq=False)
 class ParseError(Exception):
-    """An error in the characters from `start` to `end`. `to_error` converts it for the client.
+    """An error in the characters from `start` to `end` of a statement. `to_error` converts it for the client.
 
-    `is_semantic`: the statement follows the grammar, but a literal, a DELETE condition or an encoding is wrong.
+    `is_semantic` is set if the statement follows the grammar, but a literal, a DELETE condition or an encoding is
+    wrong.
     """
 
     problem: str
@@ -22,7 +23,7 @@ class ParseError(Exception):
     code: StatusCode | None = None
 
     def to_error(self, text: str) -> SqlError:
-        """The error for the statement `text`."""
+        """Convert this error to an `SqlError`, with the line and column in the statement `text`."""
         line = text.count("\n", 0, self.start) + 1
         column = self.start - text.rfind("\n", 0, self.start)
         kind = SqlTreeRefused if self.is_semantic else SqlError
@@ -31,5 +32,5 @@ class ParseError(Exception):
 
 
 def shown(text: str) -> str:
-    """A token for a message: in quotes, and shortened if it is long."""
+    """Format a token for an error message: in quotes, and shortened if it is long."""
     return repr(text[:SHOWN_CHARACTERS] + ("..." if len(text) > SHOWN_CHARACTERS else ""))

@@ -1,4 +1,7 @@
-"""The differences of meaning between the two dialects. The engine reads these fields, and never asks for a dialect."""
+"""The differences in meaning between the two dialects.
+
+The query engine reads these fields, and never tests which dialect it runs.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -14,51 +17,73 @@ class Rules:
     """The meaning of statements in one dialect. A session gets its rules at the login, and keeps them."""
 
     matches_below: bool
-    """A path also matches all series below it. Otherwise it must match the whole path of a series."""
+    """Whether a path also matches all series below it. Otherwise it must match the whole path of a series."""
     needs_match: bool
-    """A path without series is an error. Otherwise it gives no column, and is null in a condition."""
+    """Whether a path that matches no series is an error. Otherwise it gives no column, and is null in a condition."""
     keeps_empty_rows: bool
-    """The answer may have rows in which no selected column has a value. Each window is a row in both dialects."""
+    """Whether a result may have rows in which no selected column has a value.
+
+    In both dialects, each window of GROUP BY is a row.
+    """
     empty_sum_is_zero: bool
-    """The sum of no points is 0. Otherwise it is null."""
+    """Whether the sum of no points is 0. Otherwise it is null."""
     converts_constants: bool
-    """A constant that is compared with a series must be a value of its type. Otherwise all numbers compare."""
+    """Whether a constant that is compared with a series must be a value of the series' type.
+
+    Otherwise numbers of all types can be compared.
+    """
     orders_all_types: bool
-    """`min_value` and `max_value` also accept TEXT and BOOLEAN."""
+    """Whether `min_value` and `max_value` also accept TEXT and BOOLEAN."""
     in_creation_order: bool
-    """Columns come in the order of creation, and devices in that of FROM. Otherwise the order is that of IoTDB 2."""
+    """Whether columns come in order of creation, and devices in the order of FROM.
+
+    Otherwise both come in the order that IoTDB 2 uses.
+    """
     calendar_months: bool
-    """`1mo` and `1y` follow the calendar. Otherwise they are 30 and 365 days."""
+    """Whether `1mo` and `1y` follow the calendar. Otherwise they are 30 and 365 days."""
     hides_unreadable: bool
-    """A query leaves out the series that the user may not read. Otherwise it is refused."""
+    """Whether a query leaves out the series that the user may not read. Otherwise the query is refused."""
     nan_is_greatest: bool
-    """NaN equals itself and is greater than all numbers. Otherwise it is neither less, equal nor greater."""
+    """Whether NaN equals itself and is greater than all numbers. Otherwise it is neither less, equal nor greater."""
     shows_aliases: bool
-    """A column has the alias of its series if the query uses it. Otherwise it has the name."""
+    """Whether a column is named after the alias of its series if the query uses that alias.
+
+    Otherwise the column has the name of the series.
+    """
     has_2020_syntax: bool
-    """The tokens are those of `v2020.py`. GROUP BY DEVICE, DISABLE ALIGN, `[a, b]` and FILL with types are known."""
+    """Whether statements use the syntax of the 2020 dialect.
+
+    The tokens are then those of `v2020.py`, and the parser accepts GROUP BY DEVICE, DISABLE ALIGN, `[a, b]` and FILL
+    with types.
+    """
     calendar_times: bool
-    """In a time such as `now() - 1d`, days and months follow the calendar. Otherwise a day has 24 hours."""
+    """Whether days and months follow the calendar in a time such as `now() - 1d`. Otherwise a day has 24 hours."""
     inserts_texts: bool
-    """INSERT sends its values as written. 21 creates an INT64 series, and a value of a wrong type refuses its row."""
+    """Whether INSERT passes on its values as strings, as they were written.
+
+    Then 21 creates an INT64 series, and a value of the wrong type causes its row to be refused.
+    """
     refuses_existing: bool
-    """CREATE looks for the database or series first, and refuses an existing one in the words of IoTDB 2."""
+    """Whether CREATE first looks for the database or series, and refuses an existing one as IoTDB 2 does.
+
+    The error then has the same wording as in IoTDB 2.
+    """
     drops_by_pattern: bool
-    """DROP DATABASE takes patterns, of which one must match. Otherwise each path must be that of a database."""
+    """Whether DROP DATABASE takes patterns, one of which must match. Otherwise each path must name a database."""
     has_current_privileges: bool
-    """Refusals and LIST name privileges as IoTDB 2 does. Otherwise they use the names of 2020."""
+    """Whether error messages and LIST name privileges as IoTDB 2 does. Otherwise they use the names of IoTDB 0.10."""
     columns_of: ClientProtocol
-    """SHOW and COUNT have the columns that clients of this interface expect."""
+    """The client interface whose columns SHOW and COUNT return."""
     path_text: Callable[[str], str]
-    """Writes a stored path for the name of a column, with the quotes that the dialect needs."""
+    """A function that writes a stored path as the name of a column, with the quotes that the dialect needs."""
     rounds_integers: bool = False
-    """`sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
+    """Whether `sum`, `avg` and writes may round an integer beyond 2^53. Otherwise they are refused."""
     rounds_means: bool = False
-    """`avg` may round, even without `rounds_integers`."""
+    """Whether `avg` may round, even without `rounds_integers`."""
     is_strict: bool = False
-    """Clauses and wildcards that came after 2020 get the refusals of 2020."""
+    """Whether clauses and wildcards that were added after IoTDB 0.10 are refused, as that release refused them."""
     warns_of_differences: bool = False
-    """A statement gets a warning if it would mean something else in the current dialect."""
+    """Whether a statement gets a warning if it would mean something else in the current dialect."""
 
     def pattern_text(self, pattern: str) -> str:
         """Write a stored pattern as SQL. Unlike `path_text`, it keeps wildcards such as `a*`."""
@@ -68,7 +93,7 @@ class Rules:
         return ".".join([first, *texts])
 
     def matcher(self, pattern: str) -> Callable[[str], bool]:
-        """A function that tells whether a pattern matches a path. Raises `PathIllegal`."""
+        """Return a function that tells whether the pattern matches a path. Raises `PathIllegal` for a bad pattern."""
         return Pattern.of_statement(pattern, matches_below=self.matches_below).matches
 
 
@@ -95,10 +120,10 @@ V2020 = Rules(
 )
 
 PLAIN_2020 = replace(V2020, rounds_integers=True, is_strict=True)
-"""For the clients of IoTDB 0.10, which know of no dialects."""
+"""The rules for clients of IoTDB 0.10, which know nothing about dialects."""
 
 DEFAULT_2020 = replace(V2020, warns_of_differences=True)
-"""For this project's own client, if its user has chosen no dialect."""
+"""The rules for this project's own client if its user has not chosen a dialect."""
 
 CURRENT = Rules(
     matches_below=False,
@@ -123,14 +148,17 @@ CURRENT = Rules(
 )
 
 CURRENT_0_13 = replace(CURRENT, columns_of=ClientProtocol.V0_13)
-"""For the clients of IoTDB 0.13."""
+"""The rules for clients of IoTDB 0.13."""
 
 RULES: dict[str, Rules] = {SqlDialect.V2020: V2020, SqlDialect.CURRENT: CURRENT}
 """The rules by the name of their dialect."""
 
 
 def rules_at_login(protocol: ClientProtocol, asked_for: str | None) -> Rules:
-    """The rules of a new session. `asked_for` is the dialect that this project's own client sends with its login."""
+    """Return the rules for a new session.
+
+    `asked_for` is the dialect that this project's own client sends with its login.
+    """
     if protocol is ClientProtocol.V1:
         return CURRENT
     if protocol is ClientProtocol.V0_13:

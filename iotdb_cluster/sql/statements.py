@@ -1,8 +1,9 @@
 """One frozen class for each statement, except SELECT (`tree.py`) and those about users (`account_statements.py`).
 
-Paths and measurements have the stored form of `types/paths.py`. Most paths begin with `root`. Those of SELECT and WHERE
-may be relative to the FROM paths. The parser does not check the length of paths, nor control characters in them. All
-times are numbers since 1970 in the unit of the cluster, and so are durations. Only a time to live is in milliseconds.
+Paths and measurements have the stored form of `types/paths.py`. Most paths begin with `root`, but those of SELECT and
+WHERE may be relative to the FROM paths. The parser checks neither the length of paths nor whether they contain control
+characters. Timestamps count from 1970 in the time unit of the cluster, and durations use the same unit. Only a TTL is
+always in milliseconds.
 """
 
 from collections.abc import Iterable
@@ -17,7 +18,7 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """Any statement. Only the call `executeStatement` accepts admin commands."""
+    """The base class of all statements. Only the call `executeStatement` accepts those with `is_admin`."""
 
     is_query: ClassVar[bool] = False
     is_admin: ClassVar[bool] = False
@@ -42,7 +43,7 @@ class StatementSequence(Statement):
 
 @dataclass(frozen=True, slots=True)
 class InsertRows(Statement):
-    """INSERT of rows. If `times` is empty, there is one row, and it gets the current time."""
+    """An INSERT of rows into one device. If `times` is empty, there is one row, and it gets the current time."""
 
     device: str
     measurements: tuple[str, ...]
@@ -53,7 +54,10 @@ class InsertRows(Statement):
 
 @dataclass(frozen=True, slots=True)
 class DeleteData(Statement):
-    """DELETE FROM: the points with `first` <= time <= `last`. If `first` is greater, there are none."""
+    """The statement DELETE FROM, which deletes the points with `first` <= time <= `last`.
+
+    If `first` is greater than `last`, it deletes nothing.
+    """
 
     patterns: tuple[str, ...]
     first: int = LEAST_TIME
@@ -63,7 +67,10 @@ class DeleteData(Statement):
 
 @dataclass(frozen=True, slots=True)
 class CreateDatabase(Statement):
-    """CREATE DATABASE, spread over at most `groups` data groups. None leaves that to the cluster."""
+    """The statement CREATE DATABASE.
+
+    The database is spread over at most `groups` data groups, and None leaves that number to the cluster.
+    """
 
     database: str
     groups: int | None = None
@@ -79,14 +86,14 @@ class AlterDatabase(Statement):
 
 @dataclass(frozen=True, slots=True)
 class DropDatabases(Statement):
-    """DELETE STORAGE GROUP, with series and data."""
+    """The statement DROP DATABASE or DELETE STORAGE GROUP, which deletes databases with their series and data."""
 
     databases: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class CreateTimeseries(Statement):
-    """CREATE TIMESERIES. The encoding is one that the type can have."""
+    """The statement CREATE TIMESERIES. The parser has checked that the encoding suits the data type."""
 
     schema: TimeseriesSchema
     has_dead_band: bool = field(default=False, repr=False)
@@ -94,32 +101,32 @@ class CreateTimeseries(Statement):
 
 
 def names_dead_band(options: Iterable[str]) -> bool:
-    """True if one of these options of a new series belongs to IoTDB's dead band."""
+    """Tell whether any of these options of a new series configures IoTDB's lossy dead-band compression."""
     return any(option.upper() in ("LOSS", "DEADBAND", "COMPDEV", "COMPMINTIME", "COMPMAXTIME") for option in options)
 
 
 @dataclass(frozen=True, slots=True)
 class DeleteTimeseries(Statement):
-    """DELETE TIMESERIES, with data."""
+    """The statement DELETE TIMESERIES, which deletes series with their data."""
 
     patterns: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class DropUnusedTagKeys(Statement):
-    """DROP UNUSED TAG KEYS. The patterns match measurements of line protocol, or paths above them."""
+    """The statement DROP UNUSED TAG KEYS. The patterns match measurements of line protocol, or paths above them."""
 
     patterns: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class SetTtl(Statement):
-    """SET TTL TO: points older than now - `ttl_ms` (>= 0) are not returned."""
+    """The statement SET TTL TO. Points that are older than `ttl_ms` (>= 0) are no longer returned."""
 
     database: str
     ttl_ms: int
     has_unit: bool = field(default=True, repr=False, compare=False)
-    """False if the time was written as a bare number."""
+    """Whether the TTL was written with a unit, and not as a bare number."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,10 +146,10 @@ class Alteration(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class AlterTimeseries(Statement):
-    """ALTER TIMESERIES.
+    """The statement ALTER TIMESERIES, when it changes the tags, attributes or alias of a series.
 
-    `labels` are pairs. RENAME has the old and the new name, SET a name and its value, DROP a name and an empty text.
-    For ADD and UPSERT, the pairs are properties of the series.
+    `labels` are pairs, whose meaning depends on the action. RENAME has the old and the new name, SET has a name and its
+    value, and DROP has a name and an empty string. For ADD and UPSERT, the pairs are properties of the series.
     """
 
     path: str
@@ -152,7 +159,10 @@ class AlterTimeseries(Statement):
 
 @dataclass(frozen=True, slots=True)
 class UpsertLike(Statement):
-    """ALTER TIMESERIES target UPSERT LIKE source. Both are paths, or both have the same wildcard as their last node."""
+    """The statement ALTER TIMESERIES target UPSERT LIKE source.
+
+    Either both are plain paths, or both have the same wildcard as their last node.
+    """
 
     target: str
     source: str
@@ -160,19 +170,19 @@ class UpsertLike(Statement):
 
 @dataclass(frozen=True, slots=True)
 class SetDataType(Statement):
-    """ALTER TIMESERIES ... SET DATA TYPE. `data_type` is the name of a `DataType` or `LogicalType`."""
+    """The statement ALTER TIMESERIES ... SET DATA TYPE. `data_type` is the name of a `DataType` or `LogicalType`."""
 
     pattern: str
     data_type: str
 
 
 SeriesChange = DeleteData | DeleteTimeseries | SetDataType
-"""The statements that continuous queries and pipes may follow."""
+"""The statements that delete data or change its type, and whose effect continuous queries and pipes may pass on."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExplainEffects(QueryStatement):
-    """EXPLAIN CHANGES of such a statement."""
+    """The statement EXPLAIN CHANGES of a DELETE, DELETE TIMESERIES or SET DATA TYPE."""
 
     change: SeriesChange
 
@@ -195,7 +205,10 @@ class ShowTarget(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SchemaFilter:
-    """WHERE of SHOW and COUNT: `subject` is `timeseries`, `device`, `tag:NAME`, or a column such as `datatype`."""
+    """The WHERE clause of SHOW or COUNT when it tests the schema.
+
+    `subject` is `timeseries`, `device`, `tag:NAME`, or a column such as `datatype`.
+    """
 
     subject: str
     text: str
@@ -204,14 +217,17 @@ class SchemaFilter:
 
 @dataclass(frozen=True, slots=True)
 class TimeFilter:
-    """WHERE of SHOW and COUNT with a condition on the time: only series and devices with points at these times."""
+    """The WHERE clause of SHOW or COUNT when it tests the time.
+
+    It keeps only the series and devices that have points whose timestamps meet the condition.
+    """
 
     condition: Expression
 
 
 @dataclass(frozen=True, slots=True)
 class Show(QueryStatement):
-    """SHOW, or COUNT if `counts` is True, for everything that the patterns match."""
+    """A SHOW of everything that the patterns match, or a COUNT if `counts` is True."""
 
     target: ShowTarget
     patterns: tuple[str, ...] = ("root.**",)
@@ -227,7 +243,7 @@ class Show(QueryStatement):
 
 @dataclass(frozen=True, slots=True)
 class ShowInfo(QueryStatement):
-    """SHOW of information about the server. `what` is the word of the statement, such as `functions` or `cluster`."""
+    """A SHOW of information about the server. `what` is its subject, such as `functions` or `cluster`."""
 
     what: str
 
@@ -245,21 +261,21 @@ class ConsistencyLevel(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SetConsistencyLevel(Statement):
-    """SET CONSISTENCY LEVEL (not in 2020), for the session."""
+    """The statement SET CONSISTENCY LEVEL, which applies to the session. IoTDB 0.10 did not have it."""
 
     level: ConsistencyLevel
 
 
 @dataclass(frozen=True, slots=True)
 class SetTimeZone(Statement):
-    """SET TIME_ZONE, for the session; the id as written."""
+    """The statement SET TIME_ZONE, which applies to the session. `time_zone` is the identifier as it was written."""
 
     time_zone: str
 
 
 @dataclass(frozen=True, slots=True)
 class Flush(Statement):
-    """FLUSH of the given databases, or of all if none is given."""
+    """The statement FLUSH, for the given databases, or for all if none is given."""
 
     is_admin: ClassVar[bool] = True
 
@@ -268,31 +284,37 @@ class Flush(Statement):
 
 @dataclass(frozen=True, slots=True)
 class Maintenance(Statement):
-    """MERGE and CLEAR CACHE. They do nothing, because nodes merge files and renew caches by themselves."""
+    """The statements MERGE and CLEAR CACHE.
+
+    They do nothing, because nodes merge files and refresh caches themselves.
+    """
 
     is_admin: ClassVar[bool] = True
 
 
 @dataclass(frozen=True, slots=True)
 class OrderHistory(Statement):
-    """ORDER HISTORY lets the nodes write the history of earlier releases once more, ordered by series."""
+    """The statement ORDER HISTORY, which lets the nodes rewrite the data of earlier releases, ordered by series."""
 
 
 @dataclass(frozen=True, slots=True)
 class AcceptReplacement(Statement):
-    """ACCEPT REPLACEMENT confirms that a member which was replaced automatically had really lost its directory."""
+    """The statement ACCEPT REPLACEMENT.
+
+    It confirms that a member which was replaced automatically had really lost its directory.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class KillQueries(Statement):
-    """KILL QUERY, or KILL ALL QUERIES if the id is empty."""
+    """The statement KILL QUERY, or KILL ALL QUERIES if `query_id` is empty."""
 
     query_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class DropJob(Statement):
-    """DROP JOB. `user` is None without OF USER."""
+    """The statement DROP JOB. `user` is None if there is no OF USER clause."""
 
     kind: str
     name: str
@@ -301,7 +323,7 @@ class DropJob(Statement):
 
 @dataclass(frozen=True, slots=True)
 class DropPipe(Statement):
-    """DROP PIPE."""
+    """The statement DROP PIPE."""
 
     name: str
     if_exists: bool = False
@@ -309,25 +331,29 @@ class DropPipe(Statement):
 
 @dataclass(frozen=True, slots=True)
 class ClearPipeLosses(Statement):
-    """ALTER PIPE name CLEAR LOSSES."""
+    """The statement ALTER PIPE name CLEAR LOSSES."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class AcceptClock(Statement):
-    """ACCEPT CLOCK [AT time]. Without the present time, it only says what it would delete."""
+    """The statement ACCEPT CLOCK [AT time]. Unless it states the present time, it only reports what it would delete."""
 
     time: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class NoEffect(Statement):
-    """SET SQL_DIALECT=TREE, or a statement about properties, labels or watermarks, which did nothing in 2020 either."""
+    """A statement that is accepted but does nothing.
+
+    It is either SET SQL_DIALECT=TREE, or a statement about properties, labels or watermarks, which did nothing in IoTDB
+    0.10 either.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class NotSupported(Statement):
-    """A valid statement that always fails."""
+    """A statement that is valid but not supported, and so always fails with `message`."""
 
     message: str

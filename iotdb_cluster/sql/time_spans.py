@@ -1,4 +1,4 @@
-"""Reduces a condition on the time to one range of times."""
+"""Reduces a condition on the time to a single time range."""
 
 from operator import add, mul, sub
 
@@ -12,9 +12,9 @@ _ARITHMETIC = {"+": add, "-": sub, "*": mul}
 
 
 def time_span(condition: Expression, *, negated: bool = False) -> tuple[int, int] | None:
-    """The first and the last time that fulfil a condition. None if it is not one range of times.
+    """Return the first and the last timestamp that meet a condition, or None if it is not a single time range.
 
-    If no time fulfils it, the first one is greater than the last.
+    If no timestamp meets the condition, the first is greater than the last.
     """
     if not isinstance(condition, Call):
         return None
@@ -47,7 +47,7 @@ def _bounded(operator: str, time: int | None) -> tuple[int, int] | None:
 
 
 def _integer(expression: Expression) -> int | None:
-    """The exact value of an expression of whole numbers."""
+    """Return the exact value of an expression of integer constants, or None for any other expression."""
     match expression:
         case Constant(int(value)) if not isinstance(value, bool):
             return value

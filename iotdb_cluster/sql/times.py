@@ -1,4 +1,4 @@
-"""Reads times and durations of statements, in the unit of the cluster."""
+"""Parses the timestamps and durations in statements, and converts them to the time unit of the cluster."""
 
 import re
 from calendar import monthrange
@@ -35,12 +35,12 @@ _GREATEST_DIGITS = 19
 
 
 class BadTime(ValueError):
-    """A time or duration that does not exist; the text says why."""
+    """The error for an invalid timestamp or duration. Its message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class CalendarDuration:
-    """A duration of months and days, whose lengths depend on the date and the zone, and a rest of fixed length."""
+    """A duration of months and days, whose lengths depend on the date and the time zone, plus a fixed remainder."""
 
     months: int
     fixed: int
@@ -49,7 +49,7 @@ class CalendarDuration:
 
 @lru_cache(256)
 def duration_of(text: str, precision: Precision = Precision.MS) -> int:
-    """The length of a duration such as `1d2h`, with the units y, mo, w, d, h, m, s, ms, us and ns.
+    """Return the length of a duration such as `1d2h`. The units are y, mo, w, d, h, m, s, ms, us and ns.
 
     Raises `BadTime` unless it is greater than 0 and fits in 64 bits, and for a unit that is finer than the precision.
     """
@@ -70,7 +70,7 @@ def duration_of(text: str, precision: Precision = Precision.MS) -> int:
 
 @lru_cache(256)
 def window_length(text: str, precision: Precision, *, calendar_months: bool) -> CalendarDuration:
-    """The length or step of the windows of GROUP BY. Raises as `duration_of` does.
+    """Parse the length or step of the windows of GROUP BY. Raises the same errors as `duration_of`.
 
     Days follow the local clock if there is no shorter unit: in `1d` and `1w`, but not in `24h` or `1d2h`.
     """
@@ -99,14 +99,15 @@ def add_months(time: int, months: int, zone: tzinfo, precision: Precision) -> in
 
 
 def is_in_days(text: str) -> bool:
-    """True for a duration that is written in days, weeks, months and years only: `1d`, but not `24h` or `1d2h`."""
+    """Tell whether a duration is written only in days, weeks, months and years, like `1d` but not `24h` or `1d2h`."""
     return all(UNITS_NS[unit.lower()] % UNITS_NS["d"] == 0 for _, unit in _DURATION_PART.findall(text))
 
 
 def add_duration(time: int, length: CalendarDuration, count: int, zone: tzinfo, precision: Precision) -> int:
-    """Add a duration `count` times. Days keep the local time of day; outside the years 1 to 9999 they have 24 hours.
+    """Add a duration to a timestamp `count` times.
 
-    Raises as `add_months` does.
+    Adding days keeps the local time of day, except outside the years 1 to 9999, where a day has 24 hours. Raises the
+    same errors as `add_months`.
     """
     if length.months:
         time = add_months(time, count * length.months, zone, precision)
@@ -120,12 +121,12 @@ def add_duration(time: int, length: CalendarDuration, count: int, zone: tzinfo, 
 
 
 def is_timestamp(text: str) -> bool:
-    """True for text that looks like a date or a time. `timestamp_of` may still refuse it."""
+    """Tell whether a string looks like a date or a timestamp. `timestamp_of` may still refuse it."""
     return _TIMESTAMP.fullmatch(text) is not None
 
 
 def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precision.MS) -> int:
-    """The time of `2020-02-03 04:05:06.789+08:00`, also with `T`, `/` or `.`; raises `BadTime`.
+    """Parse a timestamp such as `2020-02-03 04:05:06.789+08:00`, also written with `T`, `/` or `.`. Raises `BadTime`.
 
     The time of day, the seconds and the fraction are optional. Digits that are finer than the precision are cut off.
     Without an offset the time is in `zone`. If the clocks skip a local time, the offset before the change is used. If
@@ -175,7 +176,10 @@ def _offset(sign: str, hours: str, minutes: str) -> tzinfo:
 
 
 def time_literal(time: int, precision: Precision = Precision.MS) -> str:
-    """A time for any statement: a number, or a date if it is before 1970, because INSERT takes no sign."""
+    """Write a timestamp so that any statement accepts it.
+
+    The result is a number, or a date if the timestamp is before 1970, because INSERT takes no sign.
+    """
     if time >= 0:
         return str(time)
     second, rest = to_datetime(time, UTC, precision)

@@ -37,15 +37,16 @@ _SHARED = rf"""
 """
 _SYNONYMS = {"==": "=", "<>": "!=", "&": "AND", "&&": "AND", "|": "OR", "||": "OR", "!": "NOT"}
 _CURLY_QUOTES = frozenset("\u2018\u2019\u201c\u201d")
-"""Word processors, web pages and Chinese input methods put these into statements."""
+"""Typographic quotes, which word processors, web pages and Chinese input methods put into statements."""
 _OF_LIMITED_LENGTH = frozenset({"word", "quoted", "integer", "duration"})
 
 
 @value
 class Token:
-    """A token. `kind` is the name of its group in the regular expression. A path has the stored form as `text`.
+    """One token of a statement. `kind` is the name of its group in the regular expression.
 
-    `key` is a word in capitals, or a sign in its usual spelling: `AND` for `&&`. It is empty for other tokens.
+    For a path, `text` is the stored form. `key` is a word in upper case, or a sign in its usual spelling, such as `AND`
+    for `&&`. It is empty for other tokens.
     """
 
     kind: str
@@ -67,7 +68,7 @@ class Token:
 
 
 def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, int]]:
-    """The kind, start and end of each token and comment. It accepts any text; the last kind is `end`."""
+    """Yield the kind, start and end of each token and comment. Any text is accepted, and the last kind is `end`."""
     for found in _expression(text.isascii(), is_2020=rules.has_2020_syntax).finditer(text, start):
         kind = found.lastgroup or ""
         yield kind, *found.span(kind)
@@ -76,10 +77,10 @@ def pieces(text: str, rules: Rules, start: int = 0) -> Iterator[tuple[str, int, 
 
 
 def split(text: str, rules: Rules) -> tuple[list[Token], ParseError | None]:
-    """The tokens of one statement, without comments. The last one has the kind `end`.
+    """Return the tokens of one statement without its comments, and any error. The last token has the kind `end`.
 
-    If a token is invalid, it is the last one, has the kind `invalid`, and comes with its error. The parser raises that
-    when it gets there, so the user learns of the first mistake.
+    If a token is invalid, the list ends with that token instead, which has the kind `invalid`. The parser raises the
+    error only when it reaches that token, so the user is told about the first mistake in the statement.
     """
     tokens: list[Token] = []
     try:
@@ -127,7 +128,7 @@ def _read(text: str, rules: Rules, tokens: list[Token]) -> None:
 
 @cache
 def _expression(is_ascii: bool, *, is_2020: bool) -> re.Pattern[str]:
-    """The expression for the tokens of a dialect, in ASCII texts or in all texts."""
+    """Return the regular expression for the tokens of a dialect, either for ASCII texts or for all texts."""
     alternatives = f"{_COMMENT} | {v2020.TOKENS if is_2020 else _CURRENT} | {_SHARED}"
     return compiled(rf"\s*+ (?: {alternatives} )", is_ascii, re.VERBOSE | re.DOTALL | re.IGNORECASE)
 

@@ -1,4 +1,7 @@
-"""SELECT as a tree, in both dialects. `expressions.py` has its expressions, `statements.py` all other statements."""
+"""The syntax tree of SELECT in both dialects.
+
+Its expressions are in `expressions.py`, and other statements are in `statements.py`.
+"""
 
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -20,10 +23,11 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class TimeGroups:
-    """GROUP BY time. Window k begins at `start + k * step` and has the length `unit`. No window goes beyond `end`.
+    """The time windows of GROUP BY. Window k begins at `start + k * step`, and has the length `unit`.
 
-    A window contains its start but not its end. With `left_open`, it contains its end but not its start. The closed
-    range `[a, b]` of 2020 has `end = b + 1`. There is no window unless `start < end`.
+    No window extends beyond `end`. A window contains its start but not its end. With `left_open`, it contains its end
+    but not its start. The closed range `[a, b]` of the 2020 dialect has `end = b + 1`. There is no window unless `start
+    < end`.
     """
 
     start: int
@@ -35,14 +39,17 @@ class TimeGroups:
 
 @dataclass(frozen=True, slots=True)
 class SessionGroups:
-    """GROUP BY SESSION. A new group begins if the next row is more than `gap` later."""
+    """The clause GROUP BY SESSION. A new group begins if the next row is more than `gap` later."""
 
     gap: int
 
 
 @dataclass(frozen=True, slots=True)
 class VariationGroups:
-    """GROUP BY VARIATION. A new group begins if a value differs by more than `delta` from the group's first one."""
+    """The clause GROUP BY VARIATION.
+
+    A new group begins if a value differs by more than `delta` from the first value of the group.
+    """
 
     control: Expression
     delta: float = 0
@@ -51,7 +58,10 @@ class VariationGroups:
 
 @dataclass(frozen=True, slots=True)
 class ConditionGroups:
-    """GROUP BY CONDITION. A group has consecutive rows that fulfil a condition. `keep` limits their number: `>= 3`."""
+    """The clause GROUP BY CONDITION.
+
+    A group consists of consecutive rows that meet a condition, and `keep` restricts their number, as in `keep >= 3`.
+    """
 
     control: Expression
     keep: str
@@ -60,7 +70,7 @@ class ConditionGroups:
 
 @dataclass(frozen=True, slots=True)
 class CountGroups:
-    """GROUP BY COUNT. Each group has `size` rows."""
+    """The clause GROUP BY COUNT. Each group has `size` rows."""
 
     control: Expression
     size: int
@@ -89,14 +99,15 @@ class FillMethod(StrEnum):
     PREVIOUS = "previous"
     LINEAR = "linear"
     CONSTANT = "constant"
-    """Only where rows are filled."""
+    """Filling with a constant, which only `GapFill` supports."""
 
 
 @dataclass(frozen=True, slots=True)
 class FillRule:
-    """FILL for series of one type: from a value in [t - before, t], and for LINEAR also from one in (t, t + after].
+    """The rule of FILL for the series of one data type, in the 2020 dialect.
 
-    None means no limit. LINEAR has both limits or none, PREVIOUS has no `after`.
+    The value at time t comes from a point in [t - before, t], and for LINEAR also from one in (t, t + after]. None
+    means no limit. LINEAR has both limits or neither, and PREVIOUS has no `after`.
     """
 
     data_type: DataType
@@ -107,7 +118,10 @@ class FillRule:
 
 @dataclass(frozen=True, slots=True)
 class Fill:
-    """FILL at the time of `WHERE time = t`. Each type has one rule at most. Types without a rule are not filled."""
+    """The FILL clause of a query with `WHERE time = t`, in the 2020 dialect.
+
+    Each data type has at most one rule, and types without a rule are not filled.
+    """
 
     at: int
     rules: tuple[FillRule, ...]
@@ -115,9 +129,9 @@ class Fill:
 
 @dataclass(frozen=True, slots=True)
 class GapFill:
-    """FILL of the empty cells in rows: from the row before, from the rows around, or with a constant.
+    """The FILL clause that fills the empty cells of rows from the previous row, the surrounding rows, or a constant.
 
-    `within` says how old the value of a row before may be; None means no limit.
+    `within` is the maximum age of a value from a previous row. None means no limit.
     """
 
     method: FillMethod
@@ -126,7 +140,11 @@ class GapFill:
 
 
 REST = "::"
-"""A placeholder in INTO. In a device it means the remaining nodes of the source, in parentheses its measurement."""
+"""The placeholder `::` of INTO.
+
+In a device, it stands for the remaining nodes of the source's path. In the parentheses, it stands for the source's
+measurement.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,10 +158,13 @@ class IntoDevice:
 
 @dataclass(frozen=True, slots=True)
 class Query(QueryStatement):
-    """SELECT. `levels` and `tags` merge series, and `grouping` forms groups of rows. `into` has the target devices.
+    """A SELECT statement.
 
-    Two fields come from clauses of 2020. `fill_at` is `WHERE time = t FILL(type[...])`: the items are paths, and there
-    is no `where`. `aligned` is False for DISABLE ALIGN. GROUP BY DEVICE is `by_device`, as ALIGN BY DEVICE is.
+    `levels` and `tags` merge series, `grouping` forms groups of rows, and `into` has the target devices. `by_device`
+    stands for both ALIGN BY DEVICE and GROUP BY DEVICE.
+
+    Two fields come from clauses of the 2020 dialect. `fill_at` is `WHERE time = t FILL(type[...])`, in which case the
+    items are paths and there is no `where`. `aligned` is False for DISABLE ALIGN.
     """
 
     items: tuple[Item, ...]
@@ -163,7 +184,7 @@ class Query(QueryStatement):
     last: bool = False
     into: tuple[IntoDevice, ...] = ()
     characters: int = field(default=0, compare=False)
-    """The length of its text, as a measure of its memory."""
+    """The length of the statement's text, as a measure of the memory that this tree takes."""
     fill_at: Fill | None = None
     aligned: bool = True
 
@@ -180,7 +201,7 @@ class Query(QueryStatement):
 
 @dataclass(frozen=True, slots=True)
 class ExplainQuery(QueryStatement):
-    """EXPLAIN [VERBOSE] SELECT, or EXPLAIN CHANGES SELECT, whose query has INTO."""
+    """The statement EXPLAIN [VERBOSE] SELECT, or EXPLAIN CHANGES of a SELECT with INTO."""
 
     query: Query
     counts_changes: bool = False

@@ -1,4 +1,4 @@
-"""The tokens of the 2020 dialect.
+"""The tokens of the 2020 dialect, which is the SQL of IoTDB 0.10.
 
 Unlike in the current dialect, a path is one token, any quotes make a name in it, and a backslash escapes a quote.
 """
@@ -21,7 +21,10 @@ SELECT SET SHOW SLIMIT SOFFSET STORAGE TASK TEXT TIMESERIES TIMESTAMP TO TS_2DIF
 USING VALUE VALUES VERSION WATERMARK_EMBEDDING WHERE WITH
 """
 RESERVED = frozenset(_RESERVED.split())
-"""These words are neither values nor names of users. They can be nodes of a path, and most can be measurements."""
+"""The reserved words, which can be neither values nor user names.
+
+They can be nodes of a path, and most of them can be measurements.
+"""
 
 FUNCTIONS = (
     "count", "sum", "avg", "min_time", "max_time", "min_value", "max_value", "first_value", "last_value", "extreme",
@@ -48,7 +51,7 @@ TOKENS = rf"""
 """Alternatives for the regular expression of `tokens.py`."""
 
 EXACT_TIME = re.compile(r"\d{4}([-/])\d\d\1\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.(?:\d{3}){1,3})?)?(?:[+-]\d\d:\d\d|Z)?)?")
-"""The only spelling of a time that plain clients may use."""
+"""Matches the only spelling of a timestamp that clients of IoTDB 0.10 (strict sessions) may use."""
 
 _NOT_JUST_DOTS = re.compile(r"[\s`\"']")
 _SURROGATE = re.compile("[\ud800-\udfff]")
@@ -66,7 +69,7 @@ def _nodes_for(path: str) -> re.Pattern[str]:
 
 
 def stored_path(text: str, start: int) -> str:
-    """The stored form of the path token that begins at `start`."""
+    """Return the stored form of a path token. `start` is the token's position in the statement, for error messages."""
     nodes = _nodes_for(text).findall(text) if _NOT_JUST_DOTS.search(text) else text.split(".")
     if len(nodes) > MAX_LEVELS:
         raise ParseError(f"the path has more than {MAX_LEVELS} levels", start, start + len(text))

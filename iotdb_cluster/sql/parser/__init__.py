@@ -1,1 +1,1 @@
-"""The one grammar, as a recursive descent parser. Each module parses one family of statements or clauses."""
+"""The recursive descent parser for both dialects. Each module parses one family of statements or clauses."""

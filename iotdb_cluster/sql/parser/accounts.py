@@ -14,14 +14,14 @@ _SYSTEM = (
 _OF_SERVER = (*_SECURITY, *_SYSTEM)
 """Privileges that can only be granted on `root.**`."""
 _BACKUP = "BACKUP"
-"""Our own privilege, which ALL does not include. The executor checks its path."""
+"""A privilege that only this project has, and that ALL does not include. The executor checks its path."""
 _GROUPS = {
     "READ": ("READ_DATA", "READ_SCHEMA"),
     "WRITE": ("WRITE_DATA", "WRITE_SCHEMA"),
     "SYSTEM": _SYSTEM,
     "SECURITY": _SECURITY,
 }
-"""Names for several privileges. Only the single privileges are stored and listed."""
+"""The names that stand for several privileges. Only the individual privileges are stored and listed."""
 
 
 def user(reader: Reader) -> str:
@@ -36,7 +36,7 @@ def alter_user(reader: Reader) -> Statement:
 
 
 def grant_or_revoke(reader: Reader) -> Statement:
-    """GRANT or REVOKE, of a role or of privileges."""
+    """Parse the rest of a GRANT or REVOKE, either of a role or of privileges."""
     is_grant = reader.peek(-1).key == "GRANT"
     preposition = "TO" if is_grant else "FROM"
     if reader.accept("WATERMARK_EMBEDDING", preposition):
@@ -62,7 +62,7 @@ def _grantee(reader: Reader) -> tuple[sql.Grantee, str]:
 
 
 def _any_privilege(reader: Reader) -> str:
-    """A privilege in the form of 2020. The executor checks its name."""
+    """Parse the name of a privilege as the 2020 dialect writes it. The executor checks that the privilege exists."""
     name = reader.string() if reader.next.kind == "string" else "ALL" if reader.accept("ALL") else reader.name()
     return name.upper()
 
@@ -94,7 +94,10 @@ def _check_covers_something(pattern: str) -> None:
 
 
 def _outermost(patterns: tuple[str, ...]) -> list[str]:
-    """The patterns that lie below no other one. A REVOKE on such a pattern leaves nothing to revoke below it."""
+    """Return the patterns that are not below another one.
+
+    A REVOKE on such a pattern leaves nothing to revoke below it.
+    """
     by_place = {pattern.removesuffix(".**"): pattern for pattern in patterns}
     return [
         pattern

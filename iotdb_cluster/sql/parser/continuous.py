@@ -18,7 +18,10 @@ from iotdb_cluster.types.dates.datetimes import to_datetime
 
 
 def create(reader: Reader) -> CreateContinuousQuery:
-    """Parse the part after CREATE CQ. No window is ever skipped, so the start of RANGE and the policy do not matter."""
+    """Parse the part after CREATE CQ.
+
+    No window is ever skipped, so the start of RANGE and the TIMEOUT POLICY have no effect.
+    """
     source, name = reader.source, reader.name()
     every, boundary, delay = None, None, 0
     if reader.accept("RESAMPLE"):
@@ -65,7 +68,10 @@ def alter(reader: Reader) -> TakeOverContinuousQuery | ClearContinuousQueryLosse
 
 
 def _check(query: tree.Query) -> None:
-    """The result of a window must follow from its own points, whenever it is computed."""
+    """Raise an error if a query cannot be the body of a continuous query.
+
+    The result of each window must depend only on its own points, no matter when it is computed.
+    """
     if not query.into:
         raise_semantic_error("CQ: The query body misses an INTO clause.")
     if query.where is not None and any(isinstance(part, Time) for part in parts_of(query.where)):

@@ -17,11 +17,14 @@ from iotdb_cluster.types.precision import GREATEST_TIME
 
 _TIMES = ("TIME", "TIMESTAMP")
 _MOST_DIGITS = 300
-"""All numbers of so many digits are a DOUBLE."""
+"""The maximum length of an integer that is read as a DOUBLE.
+
+Every number with this many digits is in the range of a DOUBLE.
+"""
 
 
 def insert(reader: Reader) -> InsertRows:
-    """`INSERT INTO device(time, ...) [ALIGNED] VALUES (...), (...)`."""
+    """Parse the rest of `INSERT INTO device(time, ...) [ALIGNED] VALUES (...), (...)`."""
     device = reader.path()
     reader.expect("(")
     if reader.is_strict and reader.next.key not in _TIMES:
@@ -54,7 +57,11 @@ def _column(reader: Reader) -> tuple[Token, str]:
 
 
 def _time_column(reader: Reader, columns: list[Token]) -> int | None:
-    """The position of the time. Beside it, `time` in backticks is a measurement; in 2020 also without them."""
+    """Return the position of the time column, or None if there is none.
+
+    If there is a time column, another `time` in backticks is a measurement. In the 2020 dialect, it is one even without
+    backticks.
+    """
     found = [place for place, token in enumerate(columns) if token.key in _TIMES]
     found = found or [place for place, token in enumerate(columns) if token.content.upper() in _TIMES]
     if len(found) > 1 and not reader.is_2020:
@@ -78,7 +85,7 @@ def _row(reader: Reader, time_column: int | None) -> tuple[Constant, ...]:
 
 
 def _value(reader: Reader) -> Constant:
-    """A constant. A whole number beyond 64 bits is a decimal, as DOUBLE series take it."""
+    """Parse one value of a row. An integer beyond 64 bits becomes a float, so that a DOUBLE series can take it."""
     if reader.is_2020:
         return NULL if reader.accept_new("NULL") else v2020_forms.required_value(reader)
     token = reader.next
@@ -88,7 +95,10 @@ def _value(reader: Reader) -> Constant:
 
 
 def _check(reader: Reader, measurements: tuple[str, ...], counts: list[int]) -> None:
-    """`counts` has the number of values in each row."""
+    """Raise an error if the measurements of an INSERT are missing, repeated, or do not match the values.
+
+    `counts` has the number of values in each row. The 2020 dialect allows repeated measurements.
+    """
     if not measurements:
         reader.invalid(reader.peek(-1), "InsertStatement should contain at least one measurement")
     seen: set[str] = set()
@@ -117,7 +127,7 @@ def _time(constant: Constant) -> int:
 
 
 def delete(reader: Reader) -> DeleteData:
-    """`DELETE FROM patterns [WHERE condition]`. The condition must be a range of times."""
+    """Parse the rest of `DELETE FROM patterns [WHERE condition]`. The condition must be a time range."""
     patterns = reader.patterns()
     token = reader.next
     if not reader.accept("WHERE"):

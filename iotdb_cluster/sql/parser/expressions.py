@@ -11,7 +11,7 @@ _BINARY_OPERATORS = {
     "OR": 1, "AND": AND_PRIORITY, **dict.fromkeys(COMPARISONS, 7), "+": 8, "-": 8, "*": 9, "/": 9, "%": 9,
 }  # fmt: skip
 _PREDICATES = {"IN": 3, "CONTAINS": 3, "IS": 4, "BETWEEN": 5, "LIKE": 6, "REGEXP": 6}
-"""Predicates with their priorities. They follow their operand, and may have the word NOT in front."""
+"""The precedence of each predicate. A predicate follows its operand, and may have the word NOT in front."""
 _UNARY_PRIORITY = 10
 
 _CONSTANTS = {"TRUE": True, "FALSE": False}
@@ -20,7 +20,7 @@ _NUMBERS = ("integer", "real")
 
 
 def parse_expression(reader: Reader, outer_priority: int = 0, left: Expression | None = None) -> Expression:
-    """Parse an expression, or with `left` the operators after its first operand."""
+    """Parse an expression. If its first operand `left` is already parsed, continue with the operators after it."""
     found = _parse_operators(reader, outer_priority, left)
     return found if found is left else checked_depth(found)
 
@@ -33,7 +33,7 @@ def checked_depth(expression: Expression) -> Expression:
 
 
 def joined(name: str, *operands: Expression) -> Call:
-    """One call of AND or OR with many arguments, instead of nested ones: a long condition stays below `MAX_DEPTH`."""
+    """Join operands in one flat call of AND or OR. Nested calls would make a long condition exceed `MAX_DEPTH`."""
     arguments: tuple[Expression, ...] = ()
     for each in operands:
         arguments += each.arguments if isinstance(each, Call) and each.name == name else (each,)
@@ -201,7 +201,10 @@ def _call(reader: Reader, written: str) -> Call:
 
 
 def _is_option(reader: Reader, name: str) -> bool:
-    """True for `'key'='value'`. Without quotes it is a comparison, but COUNT_IF takes only one of those."""
+    """Tell whether a function's next argument is an option, such as `'key'='value'`.
+
+    Without quotes it is a comparison, except in COUNT_IF, which takes only one comparison.
+    """
     return reader.next.kind == "string" or (name == "count_if" and reader.next.key != "KEEP")
 
 

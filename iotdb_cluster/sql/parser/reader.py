@@ -1,4 +1,4 @@
-"""The position of the parser in the tokens, and the parts that all statements have: names, numbers, times, paths."""
+"""The parser's cursor over the tokens, which also parses the common parts: names, numbers, timestamps and paths."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -40,7 +40,7 @@ _AFTER_OPERAND = frozenset({
 
 
 class Source(NamedTuple):
-    """A statement, and all else that its tree depends on."""
+    """The text of a statement, and everything else that its syntax tree depends on."""
 
     text: str
     rules: Rules
@@ -52,8 +52,9 @@ class Source(NamedTuple):
 class Reader:
     """Reads the tokens of one statement from left to right.
 
-    There are three grammars in one. `accept_2020` marks the clauses that only the 2020 dialect has. `accept_new`
-    marks those that came later: our own clients have them in both dialects, but a strict session of 2020 does not.
+    One parser implements three grammars. `accept_2020` marks the clauses that only the 2020 dialect has. `accept_new`
+    marks the clauses that were added later. This project's own clients may use those in both dialects, but a *strict*
+    session, which is one of a client of IoTDB 0.10, may not.
     """
 
     def __init__(self, source: Source) -> None:
@@ -61,7 +62,7 @@ class Reader:
         self.is_2020 = source.rules.has_2020_syntax
         self.is_strict = source.rules.is_strict
         self.is_continuous = False
-        """True in a continuous query, whose GROUP BY has no range of times."""
+        """Whether the statement is a continuous query, whose GROUP BY has no time range."""
         self.has_read_now = False
         self.position = 0
         """The index of the next token."""
@@ -81,7 +82,7 @@ class Reader:
         return self.tokens[self.position]
 
     def peek(self, distance: int) -> Token:
-        """The token `distance` tokens after the next one; negative distances go back."""
+        """Return the token `distance` tokens after the next one. A negative distance looks back."""
         return self.tokens[min(self.position + distance, len(self.tokens) - 1)]
 
     def take(self) -> Token:
@@ -102,15 +103,15 @@ class Reader:
         return True
 
     def accept_new(self, *words: str) -> bool:
-        """As `accept`, for a clause that came after 2020."""
+        """Skip these words as `accept` does, but not in a strict session, since they were added after IoTDB 0.10."""
         return not self.is_strict and self.accept(*words)
 
     def accept_2020(self, *words: str) -> bool:
-        """As `accept`, for a clause that the current dialect has dropped."""
+        """Skip these words as `accept` does, but only in the 2020 dialect, since the current one has dropped them."""
         return self.is_2020 and self.accept(*words)
 
     def begins(self, *words: str) -> bool:
-        """As `accept`, for the first words of a clause that `starts` must know."""
+        """Skip the first words of a clause as `accept` does, and record the clause's first token in `starts`."""
         is_there = self.accept(*words)
         if is_there:
             self.starts[words[0]] = self.peek(-len(words))
@@ -134,7 +135,10 @@ class Reader:
 
     @contextmanager
     def nested(self) -> Iterator[None]:
-        """Parse a nested expression. The limit keeps the recursion of the parser small."""
+        """Enter a nested expression for the duration of the block.
+
+        A limit on the depth keeps the parser's recursion small.
+        """
         if self._depth == MAX_DEPTH:
             raise self.next.error(f"more than {MAX_DEPTH} nested expressions")
         self._depth += 1
@@ -172,7 +176,10 @@ class Reader:
             self._expected.append(expected)
 
     def invalid(self, token: Token, problem: str, *, is_literal: bool = False) -> NoReturn:
-        """Raise the error for valid syntax without a valid meaning. In 2020, a bad literal has a code of its own."""
+        """Raise the error for valid syntax that has no valid meaning.
+
+        In the 2020 dialect, a bad literal has its own status code.
+        """
         if self.next.kind == "invalid" and self._invalid:
             raise self._invalid
         if self.is_2020:
@@ -191,7 +198,7 @@ class Reader:
         return self.take().content if is_name or token.kind == "quoted" else self.refuse("a name")
 
     def string(self) -> str:
-        """Parse a string. In 2020, its content is exactly what stands between the quotes."""
+        """Parse a string. In the 2020 dialect, its content is exactly the text between the quotes."""
         if self.next.kind != "string":
             self.refuse("a string in quotes")
         return self.take().text[1:-1] if self.is_2020 else self.take().content
@@ -212,7 +219,7 @@ class Reader:
         return int(token.text)
 
     def count(self, what: str, least: int = 0) -> int:
-        """Parse a number of rows or levels. IoTDB 0.10 has 32 bits for it."""
+        """Parse a number of rows or levels. For clients of IoTDB 0.10, it must fit in 32 bits."""
         return self.integer(what, least, GREATEST_INT32 if self.is_strict else GREATEST_TIME)
 
     # ---- times
@@ -226,7 +233,7 @@ class Reader:
         return self.refuse("an integer", "a time") if found is None else found
 
     def time_expression(self, *, with_durations: bool = True) -> int | None:
-        """Parse a date or `now()`, with durations as in `now() - 1d`. None if neither comes next."""
+        """Parse a date or `now()`, with durations as in `now() - 1d`. Return None if neither comes next."""
         token, source = self.next, self.source
         if token.kind == "timestamp":
             time = self._date(self.take())
@@ -259,7 +266,7 @@ class Reader:
             raise token.error(f"{shown(token.text)}: {error}", is_semantic=self.is_2020) from None
 
     def duration(self, precision: Precision | None = None, *, is_literal: bool = False) -> int:
-        """Parse a duration. The result counts in `precision`, by default in the unit of the cluster."""
+        """Parse a duration, and return it in the unit `precision`, which defaults to that of the cluster."""
         token = self.take() if self.next.kind == "duration" else self.refuse("a duration such as 1d2h")
         try:
             return duration_of(token.text, precision or self.source.precision)
@@ -276,7 +283,7 @@ class Reader:
 
     @property
     def has_pattern(self) -> bool:
-        """True if a path from root comes next."""
+        """Whether a path that begins with `root` comes next."""
         token = self.next
         return token.key == "ROOT" or (token.kind == "path" and token.text.startswith(f"{ROOT}."))
 
@@ -314,7 +321,7 @@ class Reader:
         return path
 
     def node(self, *, in_pattern: bool) -> str:
-        """Parse one node of a path, or in 2020 several.
+        """Parse one node of a path. In the 2020 dialect, a single token may hold several nodes.
 
         In an expression, `a*` is a wildcard, but `a*b` is a product. So `*` after a name is a wildcard only if no
         operand follows.
@@ -334,7 +341,7 @@ class Reader:
         return parts or self.refuse("a name")
 
     def _multiplies(self) -> bool:
-        """True if an operand follows the next token, which is a `*`."""
+        """Tell whether the next token, a `*`, is a multiplication, which is the case if an operand follows it."""
         after = self.peek(1)
         touches = after.start_pos == self.next.end_pos
         if after.kind == "word":

@@ -31,23 +31,23 @@ _ENCODINGS = {
     "TIMESTAMP": _FOR_INTEGERS, "FLOAT": _FOR_FLOATS, "DOUBLE": _FOR_FLOATS | {"CAMEL"}, "TEXT": _FOR_TEXTS,
     "STRING": _FOR_TEXTS, "BLOB": frozenset({"PLAIN"}),
 }  # fmt: skip
-"""The types, with the encodings that each one allows."""
+"""The encodings that each data type allows."""
 _ABANDONED = frozenset({"BITMAP", "DIFF", "FREQ", "GORILLA_V1", "REGULAR"})
-"""Encodings that Apache IoTDB still knows. It allows them for no type, or hardly any."""
+"""Encodings whose names Apache IoTDB still knows, but which it allows for few or no data types."""
 _DEFAULT_ENCODING = {"BOOLEAN": "RLE", "FLOAT": "GORILLA", "DOUBLE": "GORILLA"}
 _GROUPS = "DATA_REGION_GROUP_NUM"
 _DATABASE_ATTRIBUTES = frozenset({
     "TTL", _GROUPS, "SCHEMA_REGION_GROUP_NUM", "SCHEMA_REPLICATION_FACTOR", "DATA_REPLICATION_FACTOR",
     "TIME_PARTITION_INTERVAL", "TIME_PARTITION_ORIGIN",
 })  # fmt: skip
-"""Those that Apache IoTDB knows."""
+"""The attributes of a database that Apache IoTDB knows."""
 _LABELS = {"TAGS": TAG, "ATTRIBUTES": ATTRIBUTE}
 _SHOWN_AS = {"DICTIONARY": "PLAIN_DICTIONARY", "CAMEL": "GORILLA"}
 _ENCODINGS_2020 = ("PLAIN", "PLAIN_DICTIONARY", "RLE", "DIFF", "TS_2DIFF", "GORILLA", "REGULAR")
 
 
 def create_database(reader: Reader) -> sql.Statement:
-    """CREATE DATABASE, or SET STORAGE GROUP TO."""
+    """Parse the rest of CREATE DATABASE or SET STORAGE GROUP TO."""
     path = reader.pattern()
     options = _database_options(reader) if reader.accept_new("WITH") else {}
     return _with_ttl(sql.CreateDatabase(path, options.get(_GROUPS) or None, _unknown(options)), options)
@@ -63,7 +63,10 @@ def alter_database(reader: Reader) -> sql.Statement:
 
 
 def _database_options(reader: Reader) -> dict[str, int]:
-    """Only TTL and the number of data groups have an effect. The cluster decides the rest itself."""
+    """Parse the `key=value` options of a database.
+
+    Only TTL and the number of data groups have an effect, because the cluster decides the rest itself.
+    """
     options: dict[str, int] = {}
     while reader.next.kind == "word":
         key = reader.name().upper().removeprefix("MAX_")
@@ -101,7 +104,10 @@ def create_aligned(reader: Reader) -> sql.Statement:
 
 
 def _series_2020(reader: Reader, path: str) -> sql.CreateTimeseries:
-    """The only form that a strict session has: `WITH DATATYPE=FLOAT, ENCODING=RLE [, COMPRESSOR=GZIP] [, a=b]`."""
+    """Parse the only form of CREATE TIMESERIES that clients of IoTDB 0.10 (strict sessions) may use.
+
+    That form is `WITH DATATYPE=FLOAT, ENCODING=RLE [, COMPRESSOR=GZIP] [, a=b]`.
+    """
     reader.expect("WITH", "DATATYPE", "=")
     kind = reader.expect_one_of(*DataType.__members__)
     reader.expect(",", "ENCODING", "=")
@@ -131,7 +137,7 @@ def _property_value(reader: Reader) -> str:
 
 
 def _series(reader: Reader, path: str, props: dict[str, str]) -> sql.CreateTimeseries:
-    """The part after the path: `(alias) WITH DATATYPE=FLOAT, ENCODING=RLE TAGS(a=b)`."""
+    """Parse the part after the path of a new series: `(alias) WITH DATATYPE=FLOAT, ENCODING=RLE TAGS(a=b)`."""
     if reader.accept("("):
         props[ALIAS] = reader.name()
         reader.expect(")")
@@ -176,7 +182,7 @@ def _tags_and_attributes(reader: Reader) -> dict[str, str]:
 
 
 def _has_option(reader: Reader) -> bool:
-    """True if the next tokens are `key=value` or `, key=value`."""
+    """Tell whether the next tokens are `key=value` or `, key=value`."""
     distance = int(reader.next.key == ",")
     return reader.peek(distance + 1).key == "="
 
@@ -211,7 +217,7 @@ def delete_series(reader: Reader) -> sql.Statement:
 
 
 def alter(reader: Reader) -> sql.Statement:
-    """ALTER TIMESERIES, which changes the type, or tags, attributes and the alias."""
+    """Parse the rest of ALTER TIMESERIES, which changes the data type, or the tags, attributes and alias."""
     path = reader.pattern()
     if reader.accept("SET", "DATA", "TYPE"):
         return sql.SetDataType(path, _type_name(reader))
@@ -255,7 +261,7 @@ def _upsert_like(target: str, source: str) -> sql.UpsertLike:
 
 
 def set_ttl(reader: Reader) -> sql.Statement:
-    """`SET TTL TO path 3600000`. The time can also be `3d` or `INF`."""
+    """Parse the rest of `SET TTL TO path 3600000`. The TTL can also be a duration such as `3d`, or `INF`."""
     path = reader.pattern()
     if reader.accept_new("INF"):
         return sql.SetTtl(path, FOR_EVER)

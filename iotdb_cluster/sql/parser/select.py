@@ -48,7 +48,10 @@ def condition(reader: Reader) -> Expression:
 
 
 def _is_last(reader: Reader) -> bool:
-    """True for SELECT LAST. `last` can also be a measurement, and `last(s)` is a function."""
+    """Tell whether the query is a SELECT LAST.
+
+    The word `last` can also be a measurement, and `last(s)` is a function.
+    """
     token, after = reader.next, reader.peek(1)
     if token.key != "LAST" or (after.key == "(" and (reader.is_strict or after.start_pos == token.end_pos)):
         return False
@@ -57,7 +60,10 @@ def _is_last(reader: Reader) -> bool:
 
 
 def _last_in_parentheses(found: Query) -> Query:
-    """IoTDB reads `SELECT last(s) FROM ...` as SELECT LAST. Only where that has no meaning is `last` a function."""
+    """Rewrite `SELECT last(s) FROM ...` as SELECT LAST, which is how IoTDB reads it.
+
+    Only where SELECT LAST would have no meaning does `last` remain a function.
+    """
     match found.items[0]:
         case Item(Call(arguments=(Path() as path,), written=name), None) if name.lower() == "last":
             items = (Item(path), *found.items[1:])
@@ -125,7 +131,10 @@ def _cuts(reader: Reader) -> tuple[int | None, int, int | None, int]:
 
 
 def limits(reader: Reader, *words: str) -> dict[str, int]:
-    """Parse these clauses in any order. In a strict session, an offset follows its limit, and neither is 0."""
+    """Parse the LIMIT and OFFSET clauses named by `words`, in any order, and return their numbers.
+
+    For clients of IoTDB 0.10 (strict sessions), an offset must follow its limit, and neither may be 0.
+    """
     numbers: dict[str, int] = {}
     while True:
         left = [word for word in words if word not in numbers]
@@ -141,7 +150,7 @@ def limits(reader: Reader, *words: str) -> dict[str, int]:
 
 
 def _group_by(reader: Reader) -> tuple[Grouping | None, tuple[int, ...], tuple[str, ...]]:
-    """Parse the groups of rows, the levels and the tags."""
+    """Parse GROUP BY, and return its grouping of rows, its levels and its tags."""
     grouping: Grouping | None = None
     levels: tuple[int, ...] = ()
     tags: tuple[str, ...] = ()

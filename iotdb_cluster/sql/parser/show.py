@@ -27,7 +27,7 @@ _SYNONYMS = {
 
 
 def show(reader: Reader) -> Statement | None:
-    """SHOW; None if it names nothing known."""
+    """Parse the rest of SHOW. Return None if it names nothing that the parser knows."""
     if reader.accept("DATABASES") or reader.accept("STORAGE", "GROUP"):
         details = reader.accept_new("DETAILS")
         return Show(ShowTarget.DATABASES, ("root.**",) if reader.is_strict else _pattern(reader), with_details=details)
@@ -80,7 +80,7 @@ def _pattern(reader: Reader, default: str = "root.**") -> tuple[str, ...]:
 
 
 def _node(reader: Reader, default: str = ROOT) -> tuple[str, ...]:
-    """As `_pattern`, but a strict session must name a single node of the tree."""
+    """Parse an optional pattern as `_pattern` does, but refuse wildcards from clients of IoTDB 0.10."""
     (pattern,) = _pattern(reader, default)
     if reader.is_strict and WILDCARD in nodes_of(pattern):
         raise reader.peek(-1).error(f"{shown(pattern)} is not a node: name one without wildcards")

@@ -1,4 +1,4 @@
-"""Parses a statement. A table leads from its first words to the function for the rest."""
+"""Parses a whole statement. A table maps its first words to the function that parses the rest."""
 
 import re
 from collections.abc import Callable
@@ -27,9 +27,12 @@ _FILE_COMMAND = re.compile(
     rf"\s*+ (?: LOAD\b {_FILE} (?: \s*+ [\w`]++ \s*+ \d*+ )? | REMOVE\b {_FILE} | MOVE\b {_FILE} {_FILE} ) [\s;]*+ \Z",
     re.IGNORECASE | re.VERBOSE | re.DOTALL,
 )
-"""Names of files are no tokens, so the text alone identifies these statements."""
+"""Matches LOAD, REMOVE and MOVE of files.
+
+File names are not valid tokens, so these statements are recognised from the raw text.
+"""
 _ALSO_AS_IN_2020 = re.compile(r"\s*+(?:FLUSH|GRANT|REVOKE|LIST|LINK|UNLINK|(?:CREATE|ALTER)\s++USER)\b", re.IGNORECASE)
-"""Both dialects accept these statements with the quotes and escapes of 2020."""
+"""Matches the statements that may use the quotes and escapes of the 2020 dialect in the current dialect, too."""
 
 
 def parse(text: str, rules: Rules, *, zone: tzinfo, now: int, precision: Precision = Precision.MS) -> Statement:
@@ -112,7 +115,7 @@ def _skip_nodes(reader: Reader) -> None:
 
 
 def _sql_dialect(reader: Reader) -> Statement:
-    """Every session has the tree model already."""
+    """Parse the rest of `SET SQL_DIALECT = TREE`, which has no effect because every session uses the tree model."""
     reader.expect("=", "TREE")
     return sql.NoEffect()
 
@@ -134,7 +137,7 @@ def _kill(reader: Reader) -> Statement:
 
 
 def _without_effect(*parts: str) -> Callable[[Reader], Statement]:
-    """A parser for a statement about properties and labels, which had no visible effect in 2020 either."""
+    """Return a parser for a statement about properties and labels, which had no visible effect in IoTDB 0.10 either."""
 
     def rest(reader: Reader) -> Statement:
         for part in parts:

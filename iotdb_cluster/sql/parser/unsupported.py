@@ -23,7 +23,7 @@ _DROPPED = {
     **dict.fromkeys(("CREATE INDEX", "DROP INDEX"), "series need no index"),
     "LOAD TIMESERIES": "`iotdb-cluster import` reads CSV files",
 }
-"""The grammar of 2020 has these statements, but its server could not run them. Each has its remedy."""
+"""The statements that IoTDB 0.10 could parse but not run, each with advice on what to use instead."""
 
 _VERB = "(CREATE|DROP|DELETE|SHOW|ALTER|SET|UNSET|START|STOP|DEACTIVATE)"
 _STATEMENTS = {
@@ -100,7 +100,7 @@ _STATEMENTS = {
     r"CREATE SNAPSHOT": "CREATE SNAPSHOT is not supported: `iotdb-cluster backup` saves the schema with the points",
     r"LOAD|UNLOAD": NO_FILE_COMMANDS,
 }
-"""The first words of statements, each with its refusal. The first match counts."""
+"""Patterns for the first words of unsupported statements, each with its error message. The first match counts."""
 
 _CLAUSES = {
     r"(DATABASE|FROM|INSERT INTO) \^ (?!ROOT |end|invalid)\w": f"paths begin with 'root.', and {NO_TABLE_MODEL}",
@@ -115,11 +115,17 @@ _CLAUSES = {
     r"\^ PREVIOUSUNTILLAST": "write FILL(PREVIOUS), which also fills the windows after the last point",
     r"FILL \( \^ \w+ \[": "leave out the type, as in FILL(PREVIOUS)",
 }
-"""Hints for syntax errors. `^` marks the place of the error. IoTDB 2 refuses these forms of other dialects, too."""
+"""Patterns for syntax errors, each with a hint.
+
+`^` marks the place of the error. These forms come from other dialects, and IoTDB 2 refuses them, too.
+"""
 
 
 def explained(error: ParseError, reader: Reader) -> ParseError:
-    """The syntax error of a statement, with a hint if there is one. Raises `Unsupported` for a feature of IoTDB."""
+    """Return the syntax error of a statement, with a hint if there is one.
+
+    Raises `Unsupported` instead if the statement uses a feature of IoTDB that this project lacks.
+    """
     keys = [token.key or token.kind for token in reader.tokens]
     for name in (keys[0], " ".join(keys[:2])):
         if name in _DROPPED:

@@ -1,8 +1,8 @@
-"""Parses the forms that have a meaning of their own in 2020: items, comparisons, values, and FILL with types.
+"""Parses the forms that have a special meaning in the 2020 dialect: items, comparisons, values, and FILL with types.
 
-In 2020, whatever is selected or stands left of a comparison is a path, even `1` or `"a"`. Whatever stands right of it
-is a value, even a word without quotes. Anything else is an expression of the current grammar, unless the session is
-strict.
+In the 2020 dialect, anything that is selected or is on the left of a comparison is a path, even `1` or `"a"`. Anything
+on the right of a comparison is a value, even a word without quotes. All other forms are parsed as expressions of the
+current grammar, unless the session is strict, which means that it belongs to a client of IoTDB 0.10.
 """
 
 import re
@@ -34,7 +34,7 @@ _MOST_DIGITS = 100
 
 
 def measurement(token: Token) -> str | None:
-    """The stored form of a token that can name a measurement."""
+    """Return the stored form of the measurement that a token names, or None if it cannot name one."""
     if token.kind == "integer" or (token.kind == "word" and (token.key not in NOT_ALONE or token.key == "TIME")):
         return token.text
     if token.kind in ("string", "quoted"):
@@ -43,7 +43,7 @@ def measurement(token: Token) -> str | None:
 
 
 def _suffix(token: Token) -> str | None:
-    """The stored form of a token that can be a path below those of FROM."""
+    """Return the stored form of a token as a path relative to those of FROM, or None if it cannot be one."""
     if token.kind == "path":
         return None if token.text.startswith(f"{ROOT}.") else token.text
     is_path = token.key in WILDCARDS or (token.kind == "real" and _PATH_OF_INTEGERS.fullmatch(token.text))
@@ -125,7 +125,10 @@ def _predicate(reader: Reader) -> Expression:
 
 
 def _comparison(reader: Reader) -> Expression | None:
-    """Parse `path < value` or `path BETWEEN value AND value`. None for any other predicate, unless that is an error."""
+    """Parse `path < value` or `path BETWEEN value AND value`.
+
+    For any other predicate, return None, or raise an error in a strict session.
+    """
     left = reader.next
     path = left.text if reader.has_pattern else _suffix(left)
     if path is None:
@@ -187,7 +190,10 @@ def fill_rule(reader: Reader) -> FillRule:
 
 
 def filled_at(query: Query, rules: tuple[FillRule, ...], token: Token) -> Query:
-    """The query with the time of its condition as the time to fill. Its items lose their functions, as in 2020."""
+    """Return the query with `WHERE time = t` turned into the time at which to fill.
+
+    Its items lose their functions, as in IoTDB 0.10.
+    """
     items = [each.arguments[0] if isinstance(each, Call) else each for each in (it.expression for it in query.items)]
     has_paths = all(isinstance(each, Path) for each in items) and all(
         each.name in v2020.FUNCTIONS for it in query.items if isinstance(each := it.expression, Call)
@@ -208,7 +214,7 @@ def filled_at(query: Query, rules: tuple[FillRule, ...], token: Token) -> Query:
 
 
 def check_items(items: Sequence[Item], starts: Sequence[Token]) -> None:
-    """Raise `ParseError` for a list after SELECT that 2020 does not allow. `starts` are the items' first tokens."""
+    """Raise `ParseError` for a SELECT list that IoTDB 0.10 does not allow. `starts` are the items' first tokens."""
     if len(items) > MAX_PATHS:
         raise starts[MAX_PATHS].error(f"the list has more than {MAX_PATHS} items")
     for item, token in zip(items, starts, strict=True):
@@ -217,7 +223,10 @@ def check_items(items: Sequence[Item], starts: Sequence[Token]) -> None:
 
 
 def check_query(query: Query, items: Sequence[Token], clauses: Mapping[str, Token]) -> None:
-    """Raise `ParseError` for clauses that do not go together in 2020. The tokens are those where each part begins."""
+    """Raise `ParseError` for clauses that IoTDB 0.10 does not allow together.
+
+    `items` and `clauses` have the first token of each item and clause.
+    """
     has_functions = isinstance(query.items[0].expression, Call)
     for item, token in zip(query.items, items, strict=True):
         if query.by_device and len(nodes_of(paths_in(item.expression)[0])) != 1:
