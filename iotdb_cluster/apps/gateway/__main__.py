@@ -129,7 +129,10 @@ def _add_priority(_logger: object, method: str, line: object) -> str:
 
 
 def _set_up_log() -> None:
-    """Log as text on a terminal, else as JSON. Tracebacks leave out variables, which may hold passwords."""
+    """Set up logging as text on a terminal, and as JSON elsewhere.
+
+    Tracebacks leave out local variables, which may hold passwords.
+    """
     import structlog
 
     from iotdb_cluster.system.text_log import text_renderers

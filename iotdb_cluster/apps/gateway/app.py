@@ -22,7 +22,7 @@ _WITH_STATEMENTS = re.compile(
     r"/rest/v\d/(query|nonQuery|fastLastQuery)|/grafana/v1/(query/expression|node|variable)|/metrics/series"
     r"|/api/(sql|tree|search|standard_sql|standard_sql/tables)"
 )
-"""The paths whose requests may run a long statement."""
+"""Matches the URL paths whose requests may run a long statement."""
 
 
 def application(gateway: Gateway) -> Starlette:

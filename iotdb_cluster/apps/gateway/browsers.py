@@ -1,8 +1,9 @@
-"""Recognises the requests of browsers, and tells whether a page of another site may be behind them.
+"""Recognises the requests of browsers, and tells whether a page of another site may have caused them.
 
-Such a page has two ways to the gateway. It can make the browser send a request, for example as an image or a form. Or
-it can let its own name point to this machine, so that the browser takes the gateway for a part of that site (DNS
-rebinding). Programs are never affected, so collectors and Grafana may use any name and any way to log in.
+Such a page can attack the gateway in two ways. It can make the browser send a request, for example for an image or a
+form. Or it can point its own host name at this machine, so that the browser treats the gateway as a part of that site
+(DNS rebinding). Requests from programs are never affected, so collectors and Grafana may use any host name and any way
+to log in.
 """
 
 import ipaddress
@@ -17,7 +18,10 @@ RESPONSE_HEADERS = {
     "X-Frame-Options": "DENY",
     "X-Content-Type-Options": "nosniff",
 }
-"""Without these, a page could embed a response, and learn its status from the events of the element."""
+"""The security headers of every response to a browser.
+
+Without them, a page could embed a response, and learn its status from the events of the HTML element.
+"""
 
 _BROWSER_ENGINE = re.compile(r"(AppleWebKit|Gecko|Trident)/")
 _PRIVATE_DOMAINS = ("localhost", "local")
@@ -27,7 +31,10 @@ class Sender(Enum):
     OWN_PAGE = auto()
     OTHER_PAGE = auto()
     UNKNOWN = auto()
-    """A GET over plain HTTP names no sender. A typed address is not safe either, because its site may redirect here."""
+    """The request does not say which page sent it, as is the case for a GET over plain HTTP.
+
+    An address that the user typed is not safe either, because the site at that address may redirect to the gateway.
+    """
 
 
 class Browser(NamedTuple):
@@ -37,7 +44,10 @@ class Browser(NamedTuple):
 
 
 def browser_of(method: str, headers: Mapping[str, str], own_names: Collection[str]) -> Browser | None:
-    """None if a program has sent the request. `own_names` are the host names in the gateway's settings."""
+    """Describe the browser that sent a request, or return None if a program sent it.
+
+    `own_names` are the host names in the gateway's settings.
+    """
     if not _is_browser(method, headers):
         return None
     # A proxy passes its own name on in X-Forwarded-Host.
@@ -48,7 +58,11 @@ def browser_of(method: str, headers: Mapping[str, str], own_names: Collection[st
 
 
 def refusal_of_other_page(headers: Mapping[str, str]) -> str:
-    """Over plain HTTP, the console's own requests look like those of another site if a proxy replaces `Host`."""
+    """Return the error message for a request that seems to come from a page of another site.
+
+    Over plain HTTP, the console's own requests look like that if a proxy replaces `Host`, so the message then explains
+    how to configure the proxy.
+    """
     text = f"requests from pages of other sites are refused (Origin: {headers.get('origin')})"
     if "sec-fetch-site" in headers:
         return text

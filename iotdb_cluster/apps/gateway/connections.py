@@ -1,4 +1,4 @@
-"""HTTP connections: TLS, and limits so that idle or slow clients cannot use all of them."""
+"""Adds TLS to HTTP connections, and limits them so that idle or slow clients cannot occupy all connections."""
 
 import asyncio
 import socket
@@ -18,11 +18,14 @@ NEEDS_HTTPS = (
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
     b"This port requires TLS, but got plain text: use https:// instead of http://.\n"
 )
-"""After 503, collectors keep their batch. After 400 they would drop it."""
+"""The response to plain HTTP on a port that requires TLS.
+
+Its status is 503, because collectors keep their batch after a 503, but drop it after a 400.
+"""
 
 
 def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
-    """uvicorn's protocol with limits: the number of connections, and the size and time of a request's headers."""
+    """Return a uvicorn protocol class that limits connections, and the size and arrival time of request headers."""
 
     class LimitedProtocol(HttpToolsProtocol):
         _head_bytes = 0
@@ -70,7 +73,10 @@ def limited_protocol(settings: GatewaySettings) -> type[HttpToolsProtocol]:
 
 
 def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettings) -> type[asyncio.Protocol]:
-    """`protocol` behind TLS. uvicorn's own TLS can neither share a port with plain text nor load new certificates."""
+    """Return a protocol class that runs `protocol` behind TLS.
+
+    The TLS support of uvicorn can neither share a port with plain text nor load new certificates.
+    """
     opening: set[asyncio.Task[None]] = set()
 
     async def open_connection(sock: socket.socket, peer: object, arguments: dict[str, Any]) -> None:
@@ -96,7 +102,7 @@ def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettin
             self._arguments = arguments
 
         def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-            """Take the socket from this transport, before it reads the first byte."""
+            """Take over the socket from the transport before the transport reads the first byte."""
             if len(opening) < settings.connections_max_count:
                 sock, peer = transport.get_extra_info("socket").dup(), transport.get_extra_info("peername")
                 sock.setblocking(False)
@@ -109,7 +115,7 @@ def with_tls(protocol: type[asyncio.Protocol], tls: Tls, settings: GatewaySettin
 
 
 async def _peek(sock: socket.socket) -> bytes:
-    """The first byte of a connection, which stays in the socket."""
+    """Return the first byte of a connection without removing it from the socket."""
     loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(sock, is_readable.set)
     try:

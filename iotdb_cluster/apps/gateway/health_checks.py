@@ -1,4 +1,4 @@
-"""The checks of `/livez` and `/readyz`, which judge one report (docs/internals/life-cycle.md, "Readiness")."""
+"""The checks of `/livez` and `/readyz`, which examine one node's report (docs/internals/life-cycle.md, "Readiness")."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -7,7 +7,10 @@ from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 
 ELECTION_TIMEOUTS = 4
-"""An election may take so many timeouts, with split votes. Meanwhile requests wait, and the node stays ready."""
+"""The number of election timeouts that an election with split votes may take.
+
+During that time, requests wait, and the node stays ready.
+"""
 
 
 class Check(NamedTuple):
@@ -22,13 +25,21 @@ def _was_led_lately(report: Report, group: GroupReport) -> bool:
 
 
 def _needs_vote(report: Report, header: NodeId, node: NodeId) -> bool:
-    """True if a node votes in a data group that must work. That of a leaving header without slots ends soon."""
+    """Tell whether a node votes in a data group that must keep working.
+
+    A group does not count if its header (the node that it is named after) is leaving and it has no slots, because that
+    group will soon be dissolved.
+    """
     is_ending = report.states.get(header) == "leaving" and not report.slots.get(header)
     return node in report.group_members.get(header, ()) and not is_ending
 
 
 def _no_quorum(report: Report) -> str | None:
-    """One confirmation may be late because of load or an election. A leader without a majority steps down."""
+    """Return a fault if the node cannot reach a majority of the meta group, or else None.
+
+    A single confirmation of the majority may be late because of load or an election, so a recent leader is enough. A
+    leader without a majority steps down.
+    """
     if report.quorum_ms is not None:
         return None
     if report.meta is not None and _was_led_lately(report, report.meta) and not report.cut_off_from:
@@ -53,7 +64,10 @@ def _without_leader(report: Report) -> str | None:
 
 
 def _predecessor_votes(report: Report) -> str | None:
-    """A dead predecessor counts against each majority, so the stop of one more node could end all writes."""
+    """Return a fault if a node that this node replaces still votes in some group, or else None.
+
+    A dead predecessor counts against each majority, so stopping one more node could block all writes.
+    """
     own = report.node
     for member in report.members:
         old = member.identifier
@@ -73,7 +87,7 @@ def _is_full(report: Report) -> str | None:
 
 
 LIVE = (Check("serializable_read", lambda report: None),)
-"""A node is live if it answers."""
+"""The checks of `/livez`. A node is live if it responds at all."""
 READY = (
     *LIVE,
     Check("not_stopping", lambda report: "the node stops" if report.is_stopping else None),

@@ -1,4 +1,4 @@
-"""Joins concurrent requests, so that they share a thread, a parse and a call to the node."""
+"""Combines concurrent requests into batches, so that they share a thread, the parsing and one call to the node."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
@@ -8,15 +8,15 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 HOLD_MAX_S = 0.25
-"""A batch waits at most so long for the one before it. That one may be waiting for a group without a leader."""
+"""The longest time that a batch waits for the previous batch, which may be waiting for a group without a leader."""
 BATCH_MAX_COUNT = 256
 
 RunBatch = Callable[[Sequence[R]], Awaitable[Sequence[T]]]
-"""Returns a result for each request."""
+"""A function that runs a batch, and returns one result for each request."""
 
 
 class _Batch(Generic[R, T]):
-    """Requests that run together. It takes more of them until the batch before it has ended."""
+    """Requests that run together. The batch accepts more requests while it waits for the previous batch to finish."""
 
     def __init__(self, run: RunBatch[R, T], before: "asyncio.Task[Sequence[T]] | None") -> None:
         self.requests: list[R] = []
@@ -31,13 +31,20 @@ class _Batch(Generic[R, T]):
 
 
 class Joiner(Generic[R, T]):
-    """A request waits only while an earlier one with its key runs. Only the thread of the event loop may use it."""
+    """Runs concurrent requests that have the same key in batches.
+
+    A request waits only while an earlier one with its key is running. Only the thread of the event loop may use this
+    class.
+    """
 
     def __init__(self) -> None:
         self._newest: dict[Hashable, _Batch[R, T]] = {}
 
     async def result(self, key: Hashable, request: R, run: RunBatch[R, T]) -> T:
-        """The result of one request. An error of `run` is raised for all requests of its batch."""
+        """Add a request to a batch, and return its result.
+
+        An error of `run` is raised for all requests of the batch.
+        """
         batch = self._newest.get(key)
         if batch is None or batch.has_begun or len(batch.requests) >= BATCH_MAX_COUNT:
             batch = self._newest[key] = _Batch(run, None if batch is None else batch.results)

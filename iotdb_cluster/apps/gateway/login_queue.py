@@ -16,24 +16,29 @@ from iotdb_cluster.errors import Busy
 
 RUNNING_MAX_COUNT = 12
 RUNNING_PER_CLIENT_MAX_COUNT = 4
-"""A node hashes for one address at a time. The last of these logins must still end within its timeout of 2 s."""
+"""The maximum number of concurrent logins from one address.
+
+A node computes one hash at a time for each address, and the last of these logins must still finish within its timeout
+of 2 s.
+"""
 WAIT_MAX_S = 3.0
-"""Telegraf waits for 5 s, so it gets its 503 in time."""
+"""The longest time that a login waits in the queue. Telegraf waits for 5 s, so it gets its 503 in time."""
 POLL_S = 0.02
 GUESSES_MAX_COUNT = 128
-"""If so many passwords for one user wait from one address, that address cannot use even the right one.
+"""The number of different passwords, waiting for one user from one address, at which even the right one is refused.
 
-Otherwise a guesser need not wait for any hash, because only the right guess would pass the queue.
+Without this limit, an attacker would not have to wait for any hash, because only the right guess would bypass the
+queue.
 """
 
 
 @dataclass(slots=True)
 class _ClientQueue:
-    """The waiting requests of one address. Only the first looks for a place, so they run in their order."""
+    """The waiting requests of one address. Only the first competes for a place, so they run in order of arrival."""
 
     first: anyio.Lock = field(default_factory=anyio.Lock)
     passwords: dict[str, Counter[str]] = field(default_factory=dict)
-    """By user: how many requests wait with each password."""
+    """For each user, the number of requests that wait with each password."""
 
     def add(self, account: Account) -> None:
         self.passwords.setdefault(account.user, Counter())[account.password] += 1
@@ -45,10 +50,10 @@ class _ClientQueue:
 
 
 class LoginQueue:
-    """Only the thread of the event loop may use it."""
+    """Limits how many unverified logins run at once. Only the thread of the event loop may use it."""
 
     def __init__(self, was_accepted: Callable[[Account], bool]) -> None:
-        """`was_accepted` tells whether the last login with a user and password succeeded."""
+        """Create an empty queue. `was_accepted` tells whether the last login with a user and password succeeded."""
         self._was_accepted = was_accepted
         self._queues: dict[str, _ClientQueue] = {}
         self._running: list[tuple[str, Account]] = []

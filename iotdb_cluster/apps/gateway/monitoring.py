@@ -1,8 +1,8 @@
-"""Health checks like those of etcd, and metrics for Prometheus.
+"""Serves health checks like those of etcd, and metrics for Prometheus.
 
-They need no login. They report on the first node of the settings, which usually runs on the same machine. Only
-`/health` tries the other nodes, too: it says whether this gateway can serve requests. And the metrics of problems are
-about the whole cluster.
+These routes need no login. They report on the first node in the gateway's settings, which usually runs on the same
+machine. There are two exceptions: `/health` also tries the other nodes, because it tells whether this gateway can serve
+requests, and the metrics of problems cover the whole cluster.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,7 +29,7 @@ VERSION_FOR_INFLUX = "2.7.0"
 
 
 class Monitoring(Collector):
-    """The health checks and metrics over HTTP."""
+    """The HTTP handlers for health checks and metrics."""
 
     def __init__(self, nodes: tuple[Address, ...], surveyor: Surveyor, registry: CollectorRegistry) -> None:
         self._nodes = nodes
@@ -38,15 +38,22 @@ class Monitoring(Collector):
         registry.register(self)
 
     def live(self, call: Call) -> Response:
-        """GET `/livez`."""
+        """Handle GET `/livez`, which succeeds if the node responds."""
         return self._checked(call, LIVE)
 
     def ready(self, call: Call) -> Response:
-        """GET `/readyz`. It fails as soon as the node is told to stop, which is before its ports close."""
+        """Handle GET `/readyz`, which succeeds if the node is ready to serve requests.
+
+        It fails as soon as the node is told to stop, which is before its ports close.
+        """
         return self._checked(call, READY)
 
     def health(self, call: Call) -> Response:
-        """GET `/health`: has the fields of etcd's answer and of InfluxDB's. `serializable=true` needs no majority."""
+        """Handle GET `/health`, which succeeds if any node in the gateway's settings is ready.
+
+        The response has the fields of both etcd and InfluxDB. With `serializable=true`, a node only has to respond, and
+        needs no majority.
+        """
         checks = LIVE if call.parameter("serializable") == "true" else READY
         reason = ""
         for node in self._nodes:
@@ -61,12 +68,12 @@ class Monitoring(Collector):
         return JSONResponse(_health("false", reason, "fail", reason), HTTPStatus.SERVICE_UNAVAILABLE)
 
     def metrics(self, call: Call) -> Response:
-        """GET `/metrics`."""
+        """Handle GET `/metrics`, which returns the metrics for Prometheus."""
         encode, content_type = choose_encoder(call.request.headers.get("accept", ""))
         return Response(encode(self._registry), headers={"Content-Type": content_type})
 
     def collect(self) -> Iterable[Metric]:
-        """The metrics of the node, and the problems of its cluster. The registry calls it for each scrape."""
+        """Return the metrics of the node and the problems of its cluster. The registry calls this for each scrape."""
         try:
             report = ask_health(self._nodes[0], confirm=True)
         except RequestError:
@@ -74,7 +81,10 @@ class Monitoring(Collector):
         return _families([Sample("up", {}, 1), *_gauges(report), *report.samples, *self._problems(report)])
 
     def _problems(self, own: Report | None) -> Iterator[Sample]:
-        """Nothing if the problems are not known. A count of 0 would say that there is none."""
+        """Yield the samples that count and name the problems of the cluster.
+
+        If the problems are unknown, yield nothing, because a count of 0 would claim that there are none.
+        """
         try:
             survey = self._surveyor.survey_without_login(own)
         except NoLeader:

@@ -8,17 +8,23 @@ _WILDCARD_NODE = re.compile(r"\w*\*[\w*]*")
 
 
 def path_of(*names: str) -> str:
-    """The path in its stored form: `root`, then a node for each name."""
+    """Return the path with these names below `root`, in its stored form."""
     return ".".join([paths.ROOT, *map(paths.node_of, names)])
 
 
 def sql_path(*names: str) -> str:
-    """The same path for a statement. Every name has back quotes, because keywords need them."""
+    """Return the path with these names below `root`, written for SQL.
+
+    Every name is in backticks, because keywords need them.
+    """
     return ".".join([paths.ROOT, *map(_quoted, names)])
 
 
 def sql_nodes(pattern: str) -> list[str]:
-    """The nodes below `root` of a stored pattern, for a statement. Only those with wildcards have no back quotes."""
+    """Return the nodes below `root` of a stored pattern, written for SQL.
+
+    All nodes are in backticks, except for those with wildcards.
+    """
     nodes = paths.nodes_of(pattern)[1:]
     return [node if _WILDCARD_NODE.fullmatch(node) else _quoted(paths.name_of(node)) for node in nodes]
 
@@ -28,5 +34,5 @@ def _quoted(name: str) -> str:
 
 
 def last_name(path: str) -> str:
-    """The name of the last node of a path from a query result, without back quotes."""
+    """Return the name of the last node of a path from a query result, without backticks."""
     return paths.name_of(paths.nodes_of(paths.stored_path(path))[-1])

@@ -1,6 +1,7 @@
-"""The port for probes: plain HTTP, for platforms whose probes cannot show a client certificate.
+"""Serves the probe port, which uses plain HTTP for platforms whose probes cannot present a client certificate.
 
-Anybody who reaches the port may ask. So it has only `/livez` and `/readyz`, and its responses give no reason.
+Anybody who can reach the port may use it. So it serves only `/livez` and `/readyz`, and its responses give no reason
+for a failure.
 """
 
 from functools import partial

@@ -28,12 +28,15 @@ from iotdb_cluster.types.identity import address_text
 log = structlog.get_logger()
 
 KEEP_ALIVE_S = 75
-"""Collectors usually send a batch every 10 s. Their connections should survive that."""
+"""How long an idle connection stays open.
+
+Collectors usually send a batch every 10 s, and their connections should survive that pause.
+"""
 BACKLOG = 2_048
 
 
 class GatewayProcess:
-    """A gateway. The constructor opens the port, and raises a `ClusterError` if that fails."""
+    """The HTTP server of a gateway. The constructor opens the port, and raises a `ClusterError` if that fails."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
@@ -80,7 +83,7 @@ class GatewayProcess:
                 thread.join()
 
     def stop(self) -> None:
-        """End `run`. Any thread may call this."""
+        """Make `run` return. Any thread may call this."""
         self._server.should_exit = True
 
 

@@ -1,4 +1,4 @@
-"""Runs the handler of an HTTP request in a thread, within the limits of the gateway, and answers its errors."""
+"""Runs the handler of an HTTP request in a thread, within the gateway's limits, and turns errors into responses."""
 
 import asyncio
 import base64
@@ -42,7 +42,7 @@ DIGITS_MAX_COUNT = 18
 
 
 class HttpRefused(Exception):
-    """The gateway refuses a request without asking the cluster."""
+    """The error for a request that the gateway itself refuses, without asking the cluster."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
         super().__init__(message)
@@ -56,31 +56,40 @@ class ErrorResponse(JSONResponse):
 
 @dataclass(frozen=True)
 class Call:
-    """A request with its whole body."""
+    """An HTTP request whose whole body has arrived, as a handler receives it."""
 
     request: Request
     received: bytes
-    """The body as it came, perhaps compressed."""
+    """The body as it arrived, which may be compressed."""
     gateway: "Gateway"
     hold: Callable[[int], None]
-    """Counts more bytes of bodies until the request ends; raises `Busy` if there is no room for them."""
+    """A function that reserves more bytes of the gateway's memory for bodies until the request ends.
+
+    It raises `Busy` if that would exceed the limit.
+    """
     browser: Browser | None = None
-    """None if a program has sent the request."""
+    """The browser that sent the request, or None if a program sent it."""
     departure: Departure = field(default_factory=Departure)
     arrival_ns: int = field(default_factory=time.time_ns)
 
     @cached_property
     def body(self) -> bytes:
-        """The decompressed body. Handlers use it after the login, so that strangers cannot cause this work."""
+        """The decompressed body.
+
+        Handlers read it only after the login, so that unauthenticated clients cannot cause this work.
+        """
         encoding = self.request.headers.get("content-encoding", "identity").strip().lower()
         return decompressed(self.received, encoding, self.gateway.settings.body_max_bytes, self.hold)
 
     def parameter(self, name: str, default: str = "") -> str:
-        """A query parameter of the URL."""
+        """Return a query parameter of the URL."""
         return self.request.query_params.get(name, default)
 
     def number(self, name: str, default: int = 0) -> int:
-        """A query parameter that is a count or a position; raises `HttpRefused` 400."""
+        """Return a query parameter that is a count or a position.
+
+        Raises `HttpRefused` 400 unless it is a non-negative integer.
+        """
         text = self.parameter(name, str(default))
         if not text.isdecimal() or len(text) > DIGITS_MAX_COUNT:
             raise HttpRefused(HTTPStatus.BAD_REQUEST, f"{name} is {text[:40]!r}: a whole number from 0 is needed")
@@ -88,7 +97,7 @@ class Call:
 
     @property
     def form(self) -> dict[str, str]:
-        """The fields of the body if it is an HTML form, else none."""
+        """The fields of the body if it is an HTML form, or else an empty dictionary."""
         if "x-www-form-urlencoded" not in self.request.headers.get("content-type", ""):
             return {}
         return dict(parse_qsl(self.body.decode(errors="replace")))
@@ -119,16 +128,17 @@ class Call:
 
     @property
     def claimed_account(self) -> Account | None:
-        """Like `account`, but None if there is none. Some routes need no login."""
+        """The same as `account`, but None if the request has no usable login. Some routes need no login."""
         try:
             return self.account
         except HttpRefused:
             return None
 
     def session(self, *, timeout_ms: int | None = None, for_user_sql: bool = False) -> AbstractContextManager[Session]:
-        """A session of the request's account. It logs in before the block runs, so a wrong password costs no work.
+        """Return a context manager for a session of the request's account.
 
-        Set `for_user_sql` if the request contains the SQL. Then it is today's SQL, unless the header `Sql` is `2020`.
+        It logs in before the block runs, so a wrong password causes no other work. Set `for_user_sql` if the SQL comes
+        from the request. The session then uses the current dialect, unless the header `Sql` is `2020`.
         """
         account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
         timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
@@ -136,7 +146,10 @@ class Call:
 
     @contextmanager
     def session_for_rows(self) -> Iterator[PooledSession]:
-        """A session for a request that only writes rows. SHOW REFUSED WRITES gets a failed login, or an error."""
+        """Provide a session for a request that only writes rows.
+
+        A failed login or an error is reported to the node, which lists it in SHOW REFUSED WRITES.
+        """
         sessions = self.gateway.sessions
         timeout_ms = self.gateway.settings.write_timeout_ms
         if self.claimed_account is None and self.browser is None:
@@ -154,7 +167,7 @@ class Call:
 
     @property
     def client(self) -> str:
-        """The address of the connection. Headers do not count, because a client can write anything there."""
+        """The client's IP address, taken from the connection. Headers are ignored, because a client can forge them."""
         return caller_ip(self.request.client.host) if self.request.client else ""
 
 
@@ -168,16 +181,25 @@ class JoinableHandler:
 
     alone: Handler
     key_of: Callable[[Call], Hashable | None]
-    """None if a request must run alone. It runs in the event loop, so it must be quick."""
+    """A function that returns the key of a request, or None if the request must run alone.
+
+    It runs in the event loop, so it must be quick.
+    """
     together: Callable[[Sequence[Call]], Sequence[Response | None]]
-    """None for each request that had no effect, and must run alone."""
+    """A function that handles several requests at once, and returns their responses.
+
+    It returns None for each request that had no effect and must run alone.
+    """
 
     def __call__(self, call: Call) -> Response:
         return self.alone(call)
 
 
 def without_login(handler: Handler) -> Handler:
-    """Marks a route that tells anybody about the cluster. No password keeps the pages of other sites from it."""
+    """Wrap the handler of a route that needs no login, so that it refuses browsers that use a foreign host name.
+
+    Such a route tells anybody about the cluster, and no password protects it from the pages of other sites.
+    """
 
     def guarded(call: Call) -> Response:
         call.refuse_foreign_name("for a route without a login", "use the IP address, or a program such as curl")
@@ -216,7 +238,10 @@ class Gateway:
     async def serve(
         self, path: str, handler: Handler, answer_error: AnswerError, request: Request, *, runs_statements: bool
     ) -> Response:
-        """Run `handler` in a thread. `answer_error` makes responses of its errors. `path` is that of the route."""
+        """Serve one request by running `handler` in a thread.
+
+        `answer_error` turns errors into responses, and `path` is the path of the route, which labels the metrics.
+        """
         begun_at_s, held = time.perf_counter(), 0
 
         def hold(size: int) -> None:
@@ -255,7 +280,7 @@ class Gateway:
         return response
 
     async def _joined(self, handler: JoinableHandler, call: Call) -> Response | None:
-        """Run a request together with others. None if it must run alone."""
+        """Run a request together with others, and return its response. Return None if it must run alone."""
         account = call.claimed_account
         # The node counts a wrong password against the address of its sender, so each one needs its own login.
         if account is None or not self.sessions.was_accepted(account) or (key := handler.key_of(call)) is None:
@@ -306,10 +331,13 @@ class Gateway:
 
 
 class StreamedResponse(Response):
-    """A long response. A thread produces each part when the client has taken the one before."""
+    """A long response that is sent in parts.
+
+    A thread produces each part after the client has taken the previous one.
+    """
 
     def __init__(self, gateway: Gateway, parts: Generator[bytes, None, None], media_type: str) -> None:
-        """It produces the first part at once, so that most errors occur before the status is sent."""
+        """Produce the first part immediately, so that most errors occur before the status is sent."""
         super().__init__(media_type=media_type)
         self._gateway = gateway
         self._first = next(parts)
@@ -358,7 +386,10 @@ async def _report_departure(call: Call) -> None:
 
 
 def decompressed(body: bytes, encoding: str, limit: int, hold: Callable[[int], None] = lambda size: None) -> bytes:
-    """The body without its compression; raises `HttpRefused` for more than `limit` bytes, and if it is not gzip."""
+    """Return the decompressed body.
+
+    Raises `HttpRefused` if it has more than `limit` bytes, or if its compression is not valid gzip.
+    """
     if encoding in ("", "identity") or not body:
         return body
     if encoding not in ("gzip", "x-gzip"):
@@ -392,7 +423,7 @@ def _too_large(limit: int) -> HttpRefused:
 
 
 def account_of(authorization: str, user: str = "", password: str = "") -> Account:
-    """The login from the header Authorization, else from the parameters of the URL; raises `HttpRefused` 401.
+    """Return the login from the header Authorization, or else from the URL's parameters. Raises `HttpRefused` 401.
 
     The header is `Basic BASE64`, BASE64 alone (EMQX), or `Token USER:PASSWORD` or `Bearer USER:PASSWORD` (InfluxDB's
     clients).
@@ -417,7 +448,7 @@ def account_of(authorization: str, user: str = "", password: str = "") -> Accoun
 
 
 def _decoded(login: bytes) -> str:
-    """Go's clients send UTF-8, Python's `requests` sends Latin-1."""
+    """Decode a login as UTF-8, or else as Latin-1. Go's clients send UTF-8, while Python's `requests` sends Latin-1."""
     try:
         return login.decode()
     except UnicodeDecodeError:

@@ -21,11 +21,11 @@ JSON_MAX_BYTES = 16 * 1024 * 1024
 
 
 class TooManyRows(RequestError):
-    """The result has more rows than the request allows, or is larger than `JSON_MAX_BYTES`."""
+    """The error for a result that has more rows than the request allows, or is larger than `JSON_MAX_BYTES`."""
 
 
 def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
-    """The times and the columns as JSON lists; raises `TooManyRows`.
+    """Return the timestamps and the columns of a result as two JSON lists. Raises `TooManyRows`.
 
     NaN and infinities become null, because JSON cannot hold them. Without rows there are no columns, as in IoTDB.
     """
@@ -55,7 +55,7 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
 
 
 def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[Any]:
-    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None."""
+    """Convert the values of a column for `json.dumps`. Missing values, NaN and infinities become None."""
     if type_name in ("FLOAT", "DOUBLE"):
         return [value if value is not None and math.isfinite(value) else None for value in values]
     if type_name == DATE:
@@ -66,27 +66,33 @@ def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[
 
 
 def shown_bytes(value: str | bytes, type_name: str) -> str:
-    """A stored string or BLOB for JSON. A string has surrogates for its bytes that are not UTF-8."""
+    """Convert a stored string or BLOB to a string for JSON.
+
+    A string arrives with surrogates in place of the bytes that are not valid UTF-8.
+    """
     stored = value.encode(errors="surrogateescape") if isinstance(value, str) else value
     return f"0x{stored.hex()}" if type_name == BLOB else stored.decode(errors="replace")
 
 
 def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
-    """The result as CSV, page by page. Times are in ISO 8601, so that `iotdb-cluster import` can read them.
+    """Yield the result as CSV, page by page. Timestamps are in ISO 8601, so that `iotdb-cluster import` can read them.
 
-    `guard` keeps a spreadsheet from computing strings.
+    `guard` keeps a spreadsheet from evaluating strings as formulas.
     """
     schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
     return csv_of(schema, tables, time_places=[0] if result.has_time else [], guard=guard)
 
 
 def arrow_parts(result: Result) -> Iterator[bytes]:
-    """The result in Arrow's stream format, with one record batch for each page."""
+    """Yield the result in Arrow's stream format, with one record batch for each page."""
     return written_parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
 
 
 def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
-    """The schema and the pages. `wanted` has other Arrow types for some names of types."""
+    """Return the Arrow schema of a result, and its pages as tables.
+
+    `wanted` overrides the Arrow type for some IoTDB types, such as BLOB.
+    """
     result.keeps_bytes = BLOB in result.type_names
     names = [""] * result.has_time + list(result.type_names)
     schema = pa.schema(
@@ -106,7 +112,7 @@ def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schem
 
 
 def json_items(values: list[Any]) -> str:
-    """The items of a JSON list, without its brackets."""
+    """Return values as the items of a JSON list, without the brackets."""
     return json.dumps(values, ensure_ascii=False, separators=(",", ":"))[1:-1]
 
 

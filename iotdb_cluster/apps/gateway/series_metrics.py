@@ -1,4 +1,4 @@
-"""The newest value of each series as metrics, so that Prometheus can raise alarms (docs/alarms.md)."""
+"""Serves the newest value of each series as a metric, so that Prometheus can raise alarms (docs/alarms.md)."""
 
 import json
 import re
@@ -22,15 +22,21 @@ from iotdb_cluster.types import second_series
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
 SERIES_MAX_COUNT = 10_000
-"""More are refused rather than cut off, because a series that is left out could never raise its alarm."""
+"""The maximum number of series in a response.
+
+A request for more is refused rather than truncated, because a series that is left out could never raise its alarm.
+"""
 PATHS_MAX_COUNT = 32
 
 _END_OF_PRESENT = "now() + 1m"
-"""A later point is in the future, and must not hide the present value. Clocks of devices may be a little ahead."""
+"""The latest timestamp that counts as the present, which allows for device clocks that are slightly ahead.
+
+A later point is in the future, and must not hide the present value.
+"""
 _PATHS_OF_STATEMENT = 500
 _NUMBER_TYPES = frozenset({"INT32", "INT64", "FLOAT", "DOUBLE"})
 _TAKEN_LABELS = frozenset({"database", "device", "measurement", "job", "instance"})
-"""Prometheus adds the last two itself."""
+"""The label names that a tag cannot have. Prometheus adds `job` and `instance` itself."""
 _SUFFIXES_OF_VALUES = (second_series.NUMBER, second_series.INTEGER, second_series.BOOLEAN)
 _TIME = attrgetter("time_s")
 
@@ -38,7 +44,7 @@ _TIME = attrgetter("time_s")
 class _Point(NamedTuple):
     time_s: float
     value: float | None
-    """None for a series whose values are no numbers."""
+    """The value of the point, or None if the series does not hold numbers or booleans."""
 
 
 class _Series(NamedTuple):
@@ -46,11 +52,14 @@ class _Series(NamedTuple):
     newest: _Point | None
     """The newest point that is not in the future."""
     farthest: _Point | None
-    """The last one of the points in the future."""
+    """The latest of the points that are in the future."""
 
 
 def series_metrics(call: Call) -> Response:
-    """GET `/metrics/series?path=root.plant.**`. The parameter may be repeated."""
+    """Handle GET `/metrics/series?path=root.plant.**`, which returns metrics for the matching series.
+
+    The parameter `path` may be repeated.
+    """
     found: dict[tuple[str, str], _Series] = {}
     counts: dict[str, int] = {}
     with call.session(for_user_sql=True) as session:
@@ -87,9 +96,10 @@ def _check_count(count: int) -> None:
 
 
 def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str], _Series]:
-    """The matching series by device and measurement.
+    """Return the matching series by device and measurement, each merged with its second series.
 
-    A rule for `temp` must also see the numbers that the MQTT subscriber has put into `temp__number`.
+    A second series holds the values that do not fit the type of the original series. For example, an alarm rule for
+    `temp` must also see the numbers that the MQTT subscriber has put into `temp__number`.
     """
     found = _readable_series(session, pattern, _labels_by_series(session, pattern))
     seconds = dict(found)
@@ -110,14 +120,20 @@ def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str],
 
 
 def _merged(first: _Series, second: _Series) -> _Series:
-    """The strings of the first series do not count, because a sensor that sends only `ERR` is as good as silent."""
+    """Merge a series with its second series, keeping the newest numeric point and the latest future point.
+
+    Strings in the first series do not count, because a sensor that sends only `ERR` is as good as silent.
+    """
     with_values = [each for each in (first.newest, second.newest) if each is not None and each.value is not None]
     ahead = [each for each in (first.farthest, second.farthest) if each is not None]
     return _Series(first.labels, max(with_values, key=_TIME, default=None), max(ahead, key=_TIME, default=None))
 
 
 def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str, str]]) -> dict[str, _Series]:
-    """The matching series that the user may read, by their paths. `labels` are those of the listed ones."""
+    """Return the matching series that the user may read, by path.
+
+    `labels` has the labels of the series that SHOW TIMESERIES has listed.
+    """
     *upper, last = sql_nodes(pattern)
     selection = f"{last} FROM {'.'.join([ROOT, *upper])}"
     # In this order, a point that stops being in the future meanwhile is found twice, and not never.
@@ -138,7 +154,11 @@ def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str,
 
 
 def _readable_among(session: Session, paths: set[str]) -> set[str]:
-    """SHOW also lists series that the user may not read. A query without rows has a column for each of the others."""
+    """Return those of the paths that the user may read.
+
+    SHOW also lists series that the user may not read, but a query without rows has a column only for each readable
+    series.
+    """
     below_root = [".".join(sql_nodes(stored_path(path))) for path in paths]
     readable: set[str] = set()
     for start in range(0, len(below_root), _PATHS_OF_STATEMENT):
@@ -189,7 +209,11 @@ class _SeriesCollector(Collector):
         self._counts = counts
 
     def collect(self) -> Iterable[Metric]:
-        """The time is a metric of its own. Prometheus would ignore a sample whose own timestamp is old."""
+        """Return the metrics of the series.
+
+        The timestamp of a value is a separate metric, because Prometheus would ignore a sample whose own timestamp is
+        old.
+        """
         values = Metric("iotdb_series_value", "The newest value of a series. Booleans are 0 and 1.", "gauge")
         times = Metric("iotdb_series_time_seconds", "The time of the newest value, in seconds since 1970.", "gauge")
         empty = Metric("iotdb_series_empty", "1 for a series without a point up to now.", "gauge")

@@ -16,38 +16,47 @@ from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0
-"""Sessions log in again after this time, so that an old password stops working."""
+"""The time after which a session logs in again, so that an old password stops working."""
 AGE_MAX_S = 300.0
-"""New sessions begin at the first node again. Older ones stay where they are, because the first may be dead."""
+"""The age at which a session is replaced by a new one, which tries the first node again.
+
+Until then, a session stays with its node, because the first node may be dead.
+"""
 ACCEPTED_MAX_COUNT = 10_000
 
 
 class Account(NamedTuple):
-    """The login of a request, and how the cluster reads its statements."""
+    """The login of a request, with the time zone and the SQL dialect for its statements."""
 
     user: str
     password: str
     time_zone: str | None = None
-    """For times without an offset; None for the default of the gateway."""
+    """The time zone for timestamps without an offset, or None for the default of the gateway."""
     todays_sql: bool = False
 
 
 def _login_key(account: Account) -> int:
-    """Stands for a user and a password, so that the password need not outlive its sessions."""
+    """Return a hash of the user and the password, so that the password need not outlive its sessions."""
     return hash((account.user, account.password))
 
 
 class Departure:
-    """Stops the reads of one request when its client leaves. A statement that may write finishes. Thread-safe."""
+    """Cancels the running query of one request when its HTTP client disconnects.
+
+    A statement that may write is allowed to finish. Any thread may use this class.
+    """
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
-        """Held during a cancellation, so that none arrives late and hits the next statement of the session."""
+        """The lock held during a cancellation, so that none arrives late and hits the session's next statement."""
         self._reader: PooledSession | None = None
         self._has_left = False
 
     def begin_statement(self, reader: "PooledSession | None") -> None:
-        """`reader` is the session if the statement only reads. Raises `Busy` if the client has left."""
+        """Note that a statement begins, or raise `Busy` if the client has disconnected.
+
+        `reader` is the session if the statement only reads, and None otherwise.
+        """
         with self._guard:
             if self._has_left:
                 raise Busy("the client has left, so the statement was not sent")
@@ -68,10 +77,10 @@ class Departure:
 class PooledSession(TransferSession):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
-    """The address that the node knows for this session; None if it may be that of any earlier request."""
+    """The client address that the node knows for this session, or None if it may be that of any earlier request."""
     is_reusable = True
     departure: Departure
-    """That of the request which uses the session."""
+    """The `Departure` of the request that currently uses the session."""
 
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         self.departure.begin_statement(self if MAY_WRITE.search(sql) is None else None)
@@ -95,7 +104,7 @@ class PooledSession(TransferSession):
 
 
 class Sessions:
-    """The pool. Any thread may use it. Its length is the number of idle sessions."""
+    """The pool of client sessions. Any thread may use it, and its length is the number of idle sessions."""
 
     def __init__(
         self,
@@ -122,7 +131,10 @@ class Sessions:
             return sum(map(len, self._idle.values()))
 
     def was_accepted(self, account: Account) -> bool:
-        """True if the last login with this user and password succeeded. This is a hint, and never replaces a login."""
+        """Tell whether the last login with this user and password succeeded.
+
+        This is only a hint, and never replaces a login.
+        """
         return self._accepted.get(_login_key(account), False)
 
     @contextmanager
@@ -135,7 +147,7 @@ class Sessions:
         only_writes: bool = False,
         departure: Departure | None = None,
     ) -> Iterator[PooledSession]:
-        """A logged-in session that no other request uses until the block ends.
+        """Provide a logged-in session that no other request uses until the block ends.
 
         `client` is the address of the request, which the node must know for its audit log. A request that `only_writes`
         is not audited, so thousands of collectors share their sessions. Raises `Busy` if too many sessions are in use.
@@ -172,7 +184,10 @@ class Sessions:
                 taken.drop()
 
     def report_missing_login(self, client: str, timeout_ms: int) -> None:
-        """Have a node list a write that came without a login. Anybody can send those, so one runs at a time."""
+        """Report a write without a login to a node, which lists it in SHOW REFUSED WRITES.
+
+        Anybody can send such writes, so only one report runs at a time.
+        """
         if self._report_turn.acquire(blocking=False):
             try:
                 with suppress(RequestError), self.of(Account("", ""), timeout_ms, client, only_writes=True):

@@ -14,38 +14,53 @@ class GatewaySettings:
     """Where a gateway listens, which nodes it asks, and its limits."""
 
     nodes: tuple[Address, ...]
-    """Client addresses. Requests go to the first node that answers. `/readyz` and `/metrics` use the first one."""
+    """The client addresses of the nodes.
+
+    Requests go to the first node that responds, while `/readyz` and `/metrics` always use the first address.
+    """
     host: str = "127.0.0.1"
     port: int = 18080
     probe_port: int = 0
-    """A further port with only `/livez` and `/readyz`, without TLS; 0 for none."""
+    """An additional port without TLS that serves only `/livez` and `/readyz`, or 0 for none."""
     key: str = field(default="", repr=False)
-    """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
+    """The key of the node that started the gateway.
+
+    With it, the gateway may tell that node the addresses of its clients.
+    """
     tls: Tls | None = None
     pg_address: Address | None = None
     """The PostgreSQL port of a node, which runs standard SQL for the gateway."""
     time_zone: str | None = None
-    """For statements in IoTDB's SQL whose request names no zone. None for that of this machine."""
+    """The time zone for statements in IoTDB's SQL whose request names none. None means the zone of this machine."""
 
     body_max_bytes: int = 32 * MIB
-    """Largest body, also after decompression."""
+    """The maximum size of a request body, both before and after decompression."""
     bodies_max_bytes: int = BODIES_MAX_BYTES
-    """All bodies in memory at one time, as they came and decompressed. Further requests are answered 503."""
+    """The maximum total size of the bodies in memory, counting both their received and decompressed forms.
+
+    Requests beyond the limit get the status 503.
+    """
     uploads_max_bytes: int = 2_048 * MIB
-    """The uploads of one user, and one of them unpacked. Those of all users may take twice as much."""
+    """The maximum total size of one user's uploads, and the maximum size of one unpacked upload.
+
+    The uploads of all users together may take twice as much.
+    """
     connections_max_count: int = 8_000
     threads: int = 32
-    """Requests of each kind of work that run at one time. The others wait in its queue."""
+    """The number of requests of each kind of work that run at once. The others wait in the queue of their kind."""
     queue_max_count: int = 512
-    """Requests in each queue. Further ones are answered 503."""
+    """The maximum number of requests in each queue. Additional requests get the status 503."""
     sessions_max_count: int = 256
 
     head_timeout_s: float = 20.0
-    """The time for the headers of a request, from a new connection or their first byte."""
+    """The time within which the headers of a request must arrive, counted from a new connection or their first byte."""
     body_timeout_s: float = 20.0
-    """The gateway cancels a request if no byte of its body comes for so long, or if the client reads no answer."""
+    """How long a request's body may stall, or a client may not read the response, before the request is cancelled."""
     write_timeout_ms: int = 4_000
-    """Telegraf waits for 5 s, most others longer. So they get a 503 in time, and send the batch again."""
+    """The timeout of a write.
+
+    Telegraf waits for 5 s and most other collectors longer, so they get a 503 in time, and send the batch again.
+    """
     query_timeout_ms: int = 60_000
     stop_timeout_s: int = 10
     """How long running requests may take after SIGTERM."""

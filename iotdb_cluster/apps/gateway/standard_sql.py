@@ -1,4 +1,4 @@
-"""Standard SQL over HTTP. The gateway forwards each statement to the PostgreSQL port, with the request's login."""
+"""Serves standard SQL over HTTP by forwarding each statement to the PostgreSQL port, with the request's login."""
 
 import json
 from collections.abc import Callable, Generator, Iterator, Mapping
@@ -32,7 +32,7 @@ ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535
 ALL_DATABASES = "root"
 _PART_MAX_BYTES = 1 << 20
-"""So much of a result is converted at once. Its JSON may be several times as large."""
+"""The amount of a result that is converted to JSON at once. The JSON may be several times as large."""
 
 _COLUMNS = """
     SELECT table_schema, table_name, column_name, data_type FROM information_schema.columns
@@ -49,14 +49,14 @@ _STATUSES = {
     SqlState.TOO_MANY_CONNECTIONS: HTTPStatus.SERVICE_UNAVAILABLE,
     SqlState.INTERNAL_ERROR: HTTPStatus.INTERNAL_SERVER_ERROR,
 }
-"""All other errors are faults of the request."""
+"""The HTTP status for each SQLSTATE. All other errors count as faults of the request, and get the status 400."""
 
 Batches = Iterator[pa.RecordBatch]
 Writer = Callable[[pa.Schema, Batches], Iterator[bytes]]
 
 
 class _PortError(RequestError):
-    """Carries an error of the port through the gateway's handling of requests."""
+    """An error from the PostgreSQL port, wrapped so that the gateway handles it like any other `RequestError`."""
 
     def __init__(self, error: PgError) -> None:
         super().__init__(error.message)
@@ -64,7 +64,10 @@ class _PortError(RequestError):
 
 
 def answer_error(error: HttpRefused | RequestError) -> Response:
-    """`sqlstate` is null if the gateway itself has refused the request."""
+    """Return an error response with `sqlstate` and `message`.
+
+    `sqlstate` is null if the gateway itself has refused the request.
+    """
     if isinstance(error, HttpRefused):
         return ErrorResponse({"sqlstate": None, "message": error.message}, error.status)
     if isinstance(error, _PortError):
@@ -75,7 +78,7 @@ def answer_error(error: HttpRefused | RequestError) -> Response:
 
 
 def query(call: Call) -> Response:
-    """POST `/api/standard_sql`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
+    """Handle POST `/api/standard_sql`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
     accept = call.request.headers.get("accept", "")
     if CSV in accept:
         write = partial(_csv_parts, time_zone=_time_zone(call), guard=call.parameter("guard").lower() in ("true", "1"))
@@ -90,7 +93,7 @@ def query(call: Call) -> Response:
 
 
 def tables(call: Call) -> Response:
-    """GET `/api/standard_sql/tables`: the tables that the user may see, with their columns."""
+    """Handle GET `/api/standard_sql/tables`, which lists the tables that the user may see, with their columns."""
     columns: dict[tuple[str, str], list[dict[str, str]]] = {}
     with _connected(call) as client:
         _, batches = client.query(_COLUMNS)
@@ -107,7 +110,10 @@ def _time_zone(call: Call) -> str:
 
 @contextmanager
 def _connected(call: Call) -> Iterator[ArrowClient]:
-    """It logs in before the body is decompressed, so a wrong password costs no work."""
+    """Provide a logged-in client of the PostgreSQL port.
+
+    The login comes before the body is decompressed, so a wrong password causes no other work.
+    """
     settings, account = call.gateway.settings, call.account
     if settings.pg_address is None:
         text = "this gateway has no PostgreSQL port to ask: check pg_port of its node, or pass --pg-address"
@@ -146,7 +152,7 @@ def _arrow_parts(schema: pa.Schema, batches: Batches) -> Iterator[bytes]:
 
 
 def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bool) -> Iterator[bytes]:
-    """Numbers and booleans stay as they are. Other values are in PostgreSQL's text form."""
+    """Yield a result as CSV. Numbers and booleans stay as they are, and other values are in PostgreSQL's text form."""
     shown = pa.schema([field if _is_plain(field.type) else field.with_type(pa.string()) for field in schema])
 
     def shown_table(batch: pa.RecordBatch) -> pa.Table:
@@ -157,7 +163,10 @@ def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bo
 
 
 def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str, warnings: list[str]) -> Response:
-    """At most `limit` rows and `JSON_MAX_BYTES` of values, by column. `is_cut` says that the result has more."""
+    """Return a JSON response with the result by column, limited to `limit` rows and `JSON_MAX_BYTES` of values.
+
+    The key `is_cut` tells whether the result has more rows.
+    """
     columns: list[list[str]] = [[] for _ in schema]
     rows_left, bytes_left = limit, JSON_MAX_BYTES
     is_cut = False
@@ -184,9 +193,10 @@ def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str
 
 
 def _json_parts(batch: pa.RecordBatch, time_zone: str, max_bytes: int) -> Iterator[tuple[int, list[str], int]]:
-    """The first rows that fit into `max_bytes`, in parts. A part is its number of rows, its columns, and its size.
+    """Convert the first rows that fit into `max_bytes` to JSON, and yield them in parts.
 
-    Only the JSON tells its size: a boolean has one bit in Arrow, and six bytes there.
+    Each part is a tuple of its number of rows, its columns, and its size. The size is known only after the conversion:
+    a boolean takes one bit in Arrow, but six bytes in JSON.
     """
     pending = [batch] if len(batch) else []
     while pending:
@@ -214,7 +224,7 @@ def _is_plain(kind: pa.DataType) -> bool:
 
 
 def _texts(column: pa.Array, time_zone: str) -> pa.Array:
-    """Times are in ISO 8601, which JavaScript and `iotdb-cluster import` read."""
+    """Convert a column to strings. Timestamps are in ISO 8601, which JavaScript and `iotdb-cluster import` can read."""
     texts = text_cells(column, time_zone).cast(pa.string())
     if not pa.types.is_timestamp(column.type):
         return texts

@@ -1,4 +1,4 @@
-"""Surveys the cluster for the console and the metrics.
+"""Collects the health reports of all nodes (a survey) for the console and the metrics.
 
 A gateway lacks the secret of the cluster, so it asks the nodes at their client ports.
 """
@@ -22,18 +22,25 @@ _Ask = Callable[[Address], Report | None]
 
 
 class MembersUnknown(NoLeader):
-    """The gateway cannot find out which nodes the cluster has, or where they are."""
+    """The error raised when the gateway cannot find out which nodes the cluster has, or where they are."""
 
 
 class Surveyor:
-    """Thread-safe. Unlike `status`, it never waits: it compares each survey with those of earlier requests."""
+    """Collects the health reports of all nodes. Any thread may use it.
+
+    Unlike the command `status`, it never waits to observe progress. Instead, it compares each survey with those of
+    earlier requests.
+    """
 
     def __init__(self, nodes: Sequence[Address]) -> None:
         self._nodes = nodes
         self._watch = ProgressWatch()
 
     def survey(self, session: Session) -> HealthSurvey:
-        """Each report says whether its node reaches a majority. Raises `NoLeader` if no node responds."""
+        """Collect the reports of all nodes, each of which tells whether its node reaches a majority.
+
+        Raises `NoLeader` if no node responds.
+        """
 
         def addresses(survey: HealthSurvey) -> Iterator[Address]:
             yield from self._addresses(survey)
@@ -46,7 +53,10 @@ class Surveyor:
         return self._watch.note(take_survey(self._first_report(ask), addresses, ask), time.monotonic())
 
     def survey_without_login(self, own: Report | None) -> HealthSurvey:
-        """`own` is the report of the first node, if it has responded. Raises `MembersUnknown`."""
+        """Collect the reports of all nodes without a session.
+
+        `own` is the report of the first node, if that node has responded. Raises `MembersUnknown`.
+        """
         ask_other = cache(partial(_report, confirm=False))
 
         def ask(address: Address) -> Report | None:
@@ -58,7 +68,7 @@ class Surveyor:
         return self._watch.note(survey, time.monotonic())
 
     def _first_report(self, ask: _Ask) -> Report:
-        """The report of the first node that knows its cluster, or else of the first that responds."""
+        """Return the report of the first node that knows its cluster, or else of the first node that responds."""
         blind = []
         for report in filter(None, map(ask, self._nodes)):
             if not report.blind:
@@ -72,14 +82,21 @@ class Surveyor:
         return blind[0]
 
     def _addresses(self, survey: HealthSurvey) -> Iterable[Address]:
-        """Where the silent members may be: at the ports that nodes have heard of, or else at those of the settings."""
+        """Return the addresses at which to try the members that have not responded yet.
+
+        These are the client ports that other nodes know, plus the addresses in the gateway's settings if a port is
+        unknown.
+        """
         ports = {node: port for report in survey.reports.values() for node, port in report.client_ports.items()}
         known = [(member.ip, ports[member.identifier]) for member in survey.silent if member.identifier in ports]
         return known if len(known) == len(survey.silent) else [*known, *self._nodes]
 
 
 def _names_client_ports(survey: HealthSurvey) -> bool:
-    """False if only nodes of 0.3 and earlier have responded."""
+    """Tell whether any report lists the client ports of the nodes.
+
+    Nodes of release 0.3 and earlier do not list them.
+    """
     return any(report.client_ports for report in survey.reports.values())
 
 

@@ -18,7 +18,7 @@ T = TypeVar("T")
 USUAL_COMPRESSION = 8
 QUICK_STATEMENT_MAX_BYTES = 8 * 1024
 _QUICK_STATEMENT = re.compile(rb'(?:\A|"sql"\s*:\s*")\s*(?:SHOW\s+QUER|KILL\s|INSERT\s)', re.IGNORECASE)
-"""The statement is the whole body, or a field of its JSON."""
+"""Matches the statements that count as quick work, either as the whole body or in the JSON field `sql`."""
 
 
 class WorkKind(Enum):
@@ -26,7 +26,10 @@ class WorkKind(Enum):
     LARGE_BODY = auto()
     STATEMENT = auto()
     PROBE = auto()
-    """A platform takes a node out of service, or restarts it, if its probe waits behind writes."""
+    """A request to `/livez` or `/readyz`.
+
+    If it waited behind writes, a platform would take the node out of service or restart it.
+    """
 
 
 def kind_of_work(path: str, body: bytes, *, is_compressed: bool, runs_statements: bool) -> WorkKind:
@@ -49,7 +52,11 @@ class ThreadQueue:
         self._unlimited = anyio.CapacityLimiter(math.inf)
 
     async def begin(self, function: Callable[[], T], has_client_left: Callable[[], Awaitable[bool]]) -> T:
-        """Run a function that blocks. Raises `Busy` if it cannot begin in time, or `ClientDisconnect`."""
+        """Run a blocking function in a thread, and return its result.
+
+        Raises `Busy` if it cannot begin in time, or `ClientDisconnect` if the client left while the request was
+        waiting.
+        """
         try:
             self._places.acquire_nowait()
             has_waited = False
@@ -64,7 +71,7 @@ class ThreadQueue:
             self._places.release()
 
     async def go_on(self, function: Callable[[], T]) -> T:
-        """Run a further step of a request whose response has begun. It is never refused."""
+        """Run another step of a request whose response has begun. Such a step is never refused."""
         return await anyio.to_thread.run_sync(function, limiter=self._places)
 
     async def _wait_for_place(self) -> None:

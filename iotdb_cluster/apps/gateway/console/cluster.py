@@ -1,4 +1,4 @@
-"""The state of the whole cluster, from the reports of all nodes that respond."""
+"""Serves the state of the whole cluster to the console, based on the reports of all nodes that respond."""
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
@@ -19,7 +19,11 @@ LOGIN_TIMEOUT_MS = 5_000
 
 
 def overview(surveyor: Surveyor, call: Call) -> Response:
-    """GET `/api/cluster`: what `iotdb-cluster status --json` prints, a verdict, and each node's checks and metrics."""
+    """Handle GET `/api/cluster`, which describes the state of the cluster.
+
+    The response has the output of `iotdb-cluster status --json`, an overall verdict, and each node's health checks and
+    metrics.
+    """
     with call.session(timeout_ms=LOGIN_TIMEOUT_MS) as session:
         survey = surveyor.survey(session)
         # The reports of a survey need no login, so they name no database.
@@ -41,7 +45,11 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
 
 
 def _with_names(report: Report, visible: Report) -> Report:
-    """Add the names that the user's own node shows. Its crowded paths are those of each node with the same groups."""
+    """Return a node's report with the names added that the logged-in user may see.
+
+    `visible` is the report from the node of the user's session. Its crowded paths (those with the most series) apply to
+    every node that is in the same groups.
+    """
     series = report.series
     if {group.header for group in report.groups} == {group.header for group in visible.groups}:
         series = replace(series, crowded_paths=visible.series.crowded_paths)
@@ -55,7 +63,7 @@ def _state(problems: Sequence[Problem]) -> str:
 
 
 def _members(survey: HealthSurvey) -> dict[str, Sequence[NodeId]]:
-    """The members of each group, including those that do not respond, even if none of them does."""
+    """Return the members of each Raft group, including those that do not respond, even if no member responds."""
     reports = survey.reports.values()
     recorded = {group_name(header): members for header, members in survey.newest.group_members.items()}
     # The view of the member that has applied the most comes last, and wins.

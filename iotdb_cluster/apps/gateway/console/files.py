@@ -14,7 +14,7 @@ EDITOR_STYLES = (
     b"color:#0000;contain:strict;padding:0 var(--_pse) 0 var(--padding-left)",
     b"z-index:5;top:auto;display:flex;overflow-x:clip",
 )
-"""The `style` attributes in the templates of the editor library. No others are allowed."""
+"""The `style` attributes in the templates of the editor library. The content security policy allows no others."""
 _HASHES = " ".join(f"'sha256-{b64encode(sha256(style).digest()).decode()}'" for style in EDITOR_STYLES)
 HEADERS = {
     # The browser loads files from this server only, and runs no script inside the page. So a name from the database
@@ -31,13 +31,13 @@ HEADERS = {
 
 
 class Console(StaticFiles):
-    """The files of the console, with the headers that protect it."""
+    """Serves the static files of the console, with security headers."""
 
     def __init__(self) -> None:
         super().__init__(directory=DIRECTORY, html=True)
 
     async def get_response(self, path: str, scope: Scope) -> Response:
-        """Answer with one file."""
+        """Return one file, with the security headers added."""
         response = await super().get_response(path, scope)
         response.headers.update(HEADERS)
         return response

@@ -1,4 +1,4 @@
-"""Starts the process that reads an upload, passes on its events, and says why it has ended without an outcome."""
+"""Starts the process that reads an upload, forwards its events, and explains why it exited if it gave no outcome."""
 
 import json
 import os
@@ -21,17 +21,27 @@ log = structlog.get_logger()
 
 COMMAND = command_for("iotdb_cluster.apps.gateway.console.import_worker")
 PROGRESS_S = 0.25
-"""The client gets a line at least so often. Between two lines, the gateway notices if the client has left."""
+"""The longest interval between two lines to the client.
+
+Between two lines, the gateway notices whether the client has disconnected.
+"""
 EVENT_MAX_BYTES = 16 * 1024 * 1024
 READ_BYTES = 64 * 1024
 
 LEAN_LIBRARIES = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "ARROW_DEFAULT_MEMORY_POOL": "system"}
-"""Otherwise the libraries reserve memory for each CPU of the machine, and that counts against the limit."""
+"""Environment variables that keep the numeric libraries small.
+
+Without them, the libraries reserve memory for each CPU of the machine, which counts against the memory limit of the
+process.
+"""
 _REMEDY = "split the file, or run iotdb-cluster import"
 
 
 def events_of(task: ImportTask) -> Generator[Event, None, None]:
-    """Run a task, and give its progress and then its outcome. Closing the generator kills the process."""
+    """Run an import in a new process, and yield its progress events and then its outcome.
+
+    Closing the generator kills the process.
+    """
     with (
         temporary_directory("iotdb-import-") as directory,
         subprocess.Popen(
@@ -51,7 +61,7 @@ def events_of(task: ImportTask) -> Generator[Event, None, None]:
 
 
 def _progress_of(process: subprocess.Popen[bytes], task: ImportTask) -> Generator[Event, None, Event]:
-    """Give progress until there is an outcome, and return that."""
+    """Send the task to the process, yield its progress events, and return its outcome."""
     assert process.stdin is not None and process.stdout is not None
     # If the process has died already, its exit status tells why.
     with suppress(BrokenPipeError), open(process.stdin.fileno(), "wb", closefd=False) as pipe:
@@ -77,9 +87,9 @@ def _progress_of(process: subprocess.Popen[bytes], task: ImportTask) -> Generato
 
 
 def _lines_of(pipe: IO[bytes]) -> Iterator[bytes]:
-    """The lines until the pipe ends, and an empty one after each `PROGRESS_S` without any.
+    """Yield the lines of a pipe until it closes, and an empty line whenever `PROGRESS_S` passes without data.
 
-    A line beyond `EVENT_MAX_BYTES` is given before it is complete.
+    A line that grows beyond `EVENT_MAX_BYTES` is yielded before it is complete.
     """
     pending = bytearray()
     with selectors.DefaultSelector() as selector:

@@ -1,9 +1,9 @@
-"""What the gateway tells the process that reads an upload. It travels as one line of JSON."""
+"""The task that the gateway sends, as one line of JSON, to the process that reads an upload."""
 
 from typing import Any, NamedTuple
 
 Event = dict[str, Any]
-"""A line of that process: progress, which has a `step`, or at the end the outcome."""
+"""One line of output of the import process: either progress, which has the key `step`, or the final outcome."""
 
 OUT_OF_MEMORY = 3
 """The exit status of a process that has reached its limit on memory."""
@@ -15,7 +15,7 @@ class ImportTask(NamedTuple):
     name: str
     path: str
     options: dict[str, Any]
-    """As the client sent them."""
+    """The options of the importer, as the client sent them."""
     skip_bad: bool
     is_dry_run: bool
 
@@ -24,7 +24,7 @@ class ImportTask(NamedTuple):
     password: str
     time_zone: str | None
     configuration: dict[str, str]
-    """For the login. It names the address of the client to the node."""
+    """Extra fields for the login, which tell the node the address of the HTTP client."""
     tls_mode: str
     tls_files: list[str | None]
     timeout_ms: int

@@ -1,6 +1,7 @@
 """The process that reads one upload. It gets an `ImportTask` on standard input, and prints events as JSON Lines.
 
-A file may be made to exhaust its reader. Here that ends one process, and the gateway goes on serving the collectors.
+A file may be crafted to exhaust the memory or CPU time of its reader. Such a file then kills only this process, and the
+gateway continues to serve the collectors.
 """
 
 import json
@@ -27,9 +28,12 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 
 NICENESS = 5
-"""When CPU time is short, the writes of collectors go first."""
+"""The amount by which the process lowers its priority, so that collectors' writes go first when CPU time is short."""
 KILL_FIRST = "1000"
-"""When the machine has no memory left, the kernel kills the process with the highest score."""
+"""The `oom_score_adj` of the process.
+
+When the machine runs out of memory, the kernel kills the process with the highest score.
+"""
 PROGRESS_S = 0.1
 
 
@@ -42,7 +46,7 @@ def _session_of(task: ImportTask, dialect: str) -> Session:
 
 
 class _ProgressPrinter:
-    """Prints the first progress of each step, and then at most one in `PROGRESS_S`."""
+    """Prints the first progress event of each step, and then at most one event every `PROGRESS_S` seconds."""
 
     def __init__(self) -> None:
         self._printed_at_s: dict[str, float] = {}
@@ -55,7 +59,10 @@ class _ProgressPrinter:
 
 
 def main() -> None:
-    """The only argument is the temporary directory that the gateway has made for this process."""
+    """Run the import task that arrives on standard input.
+
+    The only command-line argument is the temporary directory that the gateway has created for this process.
+    """
     task = ImportTask(*json.loads(sys.stdin.readline()))
     threading.Thread(target=_exit_at_end_of_input, args=(sys.argv[1],), daemon=True).start()
     tls_flags[:] = [task.tls_mode, *task.tls_files]
@@ -78,14 +85,20 @@ def _limit_resources(task: ImportTask) -> None:
 
 
 def _lower_limit(kind: int, limit: int) -> None:
-    """Only the soft limit changes. At that of CPU time the kernel sends SIGXCPU, which tells the gateway the cause."""
+    """Lower the soft limit of a resource, and leave its hard limit unchanged.
+
+    At the soft limit of CPU time, the kernel sends SIGXCPU, which tells the gateway why the process died.
+    """
     soft, hard = resource.getrlimit(kind)
     if soft == resource.RLIM_INFINITY or limit < soft:
         resource.setrlimit(kind, (limit, hard))
 
 
 def _outcome_of(task: ImportTask) -> Event:
-    """The `layouts` as far as they were found, and an `error`, or unless this is a dry run the `result`."""
+    """Run the preview or import, and return its outcome.
+
+    The outcome has the `layouts` that were detected, and either an `error` or, unless this is a dry run, the `result`.
+    """
     outcome: Event = {"layouts": []}
     report = _ProgressPrinter().report
     try:

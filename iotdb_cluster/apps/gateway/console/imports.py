@@ -23,19 +23,25 @@ from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 IMPORTS_AT_ONCE = 3
-"""An ordinary one takes about 200 MB of memory. Others wait."""
+"""The maximum number of imports that run at once, while others wait.
+
+An ordinary import takes about 200 MB of memory.
+"""
 MACHINE_MB_PER_IMPORT = 2_048
-"""A small machine runs fewer imports at once."""
+"""The memory that the machine must have for each concurrent import, so that a small machine runs fewer at once."""
 IMPORTS_OF_USER_AT_ONCE = 2
 REQUESTS_OF_USER_MAX_COUNT = 4
-"""Running and waiting imports of one user. Each occupies a thread of the gateway."""
+"""The maximum number of running and waiting imports of one user. Each occupies a thread of the gateway."""
 OPTIONS_MAX_BYTES = 1 * MIB
 
 MEMORY_MAX_MB = 1_024
 MEMORY_LEAST_MB = 512
 CPU_BASE_S = 60
 CPU_S_PER_MB = 20
-"""The slowest files are workbooks and archives, which stand for ten times their size or more."""
+"""The CPU time that an import gets for each MB of its file.
+
+The slowest files are workbooks and archives, which unpack to ten times their size or more.
+"""
 CPU_MAX_S = 3_600
 
 
@@ -62,7 +68,10 @@ class ImportQueue:
                 self._requests -= Counter([user])
 
     def take(self, user: str, timeout_s: float) -> bool:
-        """Wait for a permit. After True, the caller must `release` it."""
+        """Wait for a permit to run an import, and return False on a timeout.
+
+        After True, the caller must call `release`.
+        """
 
         def has_room() -> bool:
             return self._running.total() < self._count and self._running[user] < IMPORTS_OF_USER_AT_ONCE
@@ -80,14 +89,14 @@ class ImportQueue:
 
 
 class Imports:
-    """The route that reads an upload."""
+    """The handler of the route that previews or imports an uploaded file."""
 
     def __init__(self, uploads: Uploads) -> None:
         self._uploads = uploads
         self._queue = ImportQueue(max(1, min(IMPORTS_AT_ONCE, read_memory().nominal_mb // MACHINE_MB_PER_IMPORT)))
 
     def run(self, call: Call) -> Response:
-        """POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, with the importer's options as JSON.
+        """Handle POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, whose body has the importer's options as JSON.
 
         The response is JSON Lines: progress, then the outcome. The import stops when the client disconnects.
         """

@@ -7,7 +7,11 @@ from iotdb_cluster.client.admin.calls import ask_has_default_password
 
 
 def is_needed(call: Call) -> Response:
-    """GET `/api/login`, without a login. If the console tried the default password instead, that would be a failure."""
+    """Handle GET `/api/login`, which tells the console whether the user must log in.
+
+    The route itself needs no login. If the console tried the default password instead, that could count as a failed
+    login.
+    """
     if call.browser is not None and call.browser.foreign_name:
         # The default password does not work under such a name, and the page may be that of another site.
         return JSONResponse({"is_needed": True})

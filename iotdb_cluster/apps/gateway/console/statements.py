@@ -1,4 +1,7 @@
-"""Runs the statements of the console. Unlike REST, it returns the first rows of a large result, and rounds nothing."""
+"""Runs the statements of the console.
+
+Unlike the REST interface, it returns the first rows of a result that is too large, and rounds no numbers.
+"""
 
 import math
 from http import HTTPStatus
@@ -27,14 +30,14 @@ STATEMENTS_MAX_COUNT = 1_000
 NUMBER_BYTES = 16
 """The estimated size of a number in JSON."""
 SAFE_INTEGER = 2**53 - 1
-"""JavaScript rounds larger numbers."""
+"""The largest integer that JavaScript represents exactly. It rounds larger ones."""
 
 
 def run(call: Call) -> Response:
-    """POST `/api/sql?limit=`, with any statement as the body. The response has `columns` if it is a query.
+    """Handle POST `/api/sql?limit=`, which runs the statement in the body. The response to a query has `columns`.
 
-    With `advice=true`, it has `hints`, and a statement that destroys data only returns `confirm` until the request
-    has `confirmed=true`.
+    With `advice=true`, the response also has `hints`. A statement that destroys data then does not run, and only
+    returns the question `confirm`, until the request has `confirmed=true`.
     """
     limit = call.number("limit", ROW_LIMIT)
     with call.session(for_user_sql=True) as session:
@@ -45,7 +48,10 @@ def run(call: Call) -> Response:
 
 
 def split(call: Call) -> Response:
-    """POST `/api/sql/split?dialect=`: the `statements` of the body, without the comments between them. Nothing runs."""
+    """Handle POST `/api/sql/split?dialect=`, which splits the script in the body without running it.
+
+    The response lists the `statements`, without the comments between them.
+    """
     with call.session():
         text = _text_of(call)
     if len(call.body) > SCRIPT_MAX_BYTES:
@@ -96,7 +102,10 @@ def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> d
 
 
 def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
-    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
+    """Run a statement, and return its result by column, limited to `limit` rows and about `JSON_MAX_BYTES`.
+
+    The key `is_cut` tells whether the result has more rows.
+    """
     result = session.execute(sql, fetch_size=min(limit + 1, FETCH_ROWS))
     if result is None:
         return {}
@@ -119,14 +128,18 @@ def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
 
 
 def _exact(value: Any, kind: str) -> Any:
-    """A value for JSON. What JSON or JavaScript cannot hold becomes a string; the column's type tells them apart."""
+    """Convert a value for JSON without losing precision.
+
+    A value that JSON or JavaScript cannot represent becomes a string, and the type of the column distinguishes it from
+    a real string.
+    """
     if isinstance(value, str):
         return shown_bytes(value, kind)
     return exact_number(value)
 
 
 def exact_number(value: Any) -> Any:
-    """NaN, infinities and integers that JavaScript would round become strings."""
+    """Return a value unchanged, but as a string if it is NaN, infinite, or an integer that JavaScript would round."""
     if isinstance(value, float) and not math.isfinite(value):
         return str(value).replace("nan", "NaN").replace("inf", "Infinity")
     return str(value) if isinstance(value, int) and abs(value) > SAFE_INTEGER else value

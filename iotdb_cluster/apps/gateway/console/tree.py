@@ -1,4 +1,4 @@
-"""The tree of series, one level and one page at a time, and the search in it."""
+"""Serves the tree of series to the console, one level and one page at a time, and searches the tree."""
 
 import json
 import re
@@ -15,7 +15,10 @@ from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
 
 PAGE_ROWS = 100
 TIMEOUT_MS = 20_000
-"""Shorter than for queries, so that the tree soon shows why it is empty."""
+"""The timeout for listing the tree.
+
+It is shorter than that of queries, so that the console soon shows why the tree is empty.
+"""
 _CACHED_LABELS = 4_096
 _WORD = re.compile(r"[^\s*/]+")
 _INNER_PUNCTUATION = re.compile(r"(?<=[^\W_])[\W_]+(?=[^\W_])")
@@ -23,7 +26,9 @@ _DIGITS = re.compile(r"[0-9]+")
 
 
 def children(call: Call) -> Response:
-    """GET `/api/tree?parent=&prefix=&offset=`: the children of a path whose names begin with `prefix`, series last.
+    """Handle GET `/api/tree?parent=&prefix=&offset=`, which lists the children of a path, with series last.
+
+    Only the children whose names begin with `prefix` are listed.
 
     `count` is the number of series below a child, or null at and above the level of databases.
     """
@@ -46,11 +51,14 @@ def children(call: Call) -> Response:
 
 
 def search(call: Call) -> Response:
-    """GET `/api/search?text=&offset=`: the series that have every word of `text` in their path or labels, in any case.
+    """Handle GET `/api/search?text=&offset=`, which finds series by the words of `text`, ignoring case.
 
-    Labels are the alias and the values of tags and attributes. `labels` has those that contain a word which the path
-    lacks, so that the user sees why a series was found. Blanks, `*` and `/` separate words. Other punctuation inside a
-    word stands for any, so `TI-4711` finds `TI_4711`.
+    A series matches if every word occurs in its path or its labels. Labels are the alias and the values of tags and
+    attributes. In the response, `labels` lists the labels that contain a word which the path lacks, so that the user
+    sees why a series was found.
+
+    Whitespace, `*` and `/` separate words. Other punctuation inside a word matches any punctuation, so `TI-4711` finds
+    `TI_4711`.
     """
     words = [_pattern_of(word) for word in _WORD.findall(_folded(call.parameter("text")))]
     matches: dict[str, list[str]] = {}
@@ -113,5 +121,5 @@ def _names(path: str) -> tuple[str, ...]:
 
 
 def _natural(text: str) -> str:
-    """A sort key that puts `meter9` before `meter10`."""
+    """Return a key for natural sorting, which puts `meter9` before `meter10`."""
     return _DIGITS.sub(lambda found: found[0].zfill(20), text.casefold())

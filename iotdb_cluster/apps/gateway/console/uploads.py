@@ -1,4 +1,4 @@
-"""Files that users upload for an import. They arrive in pieces, and wait in the temporary directory."""
+"""Stores the files that users upload for an import. They arrive in pieces, and wait in the temporary directory."""
 
 import os
 import secrets
@@ -21,15 +21,15 @@ PIECE_BYTES = 4 * MIB
 UPLOADS_MAX_COUNT = 32
 UPLOADS_OF_USER_MAX_COUNT = 8
 IDLE_S = 3_600
-"""A new upload removes those that were not used for so long."""
+"""The time after which an unused upload expires. Each new upload removes the expired ones."""
 FREE_SPACE_PARTS = 4
-"""Uploads take at most one of so many parts of the free space. The node may use the same disk."""
+"""The divisor that limits uploads to a fraction of the free disk space, because the node may use the same disk."""
 WRITE_PRIVILEGES = frozenset({"WRITE_DATA", "INSERT_TIMESERIES", "ALL"})
 
 
 @dataclass(slots=True)
 class Upload:
-    """One file. Closing `file` deletes it, and so does the end of the process."""
+    """One uploaded file. It is deleted when `file` is closed, or when the process exits."""
 
     user: str
     name: str
@@ -40,14 +40,17 @@ class Upload:
 
 
 class Uploads:
-    """The routes below `/api/uploads` that store a file. Any thread may use them."""
+    """The handlers of the routes below `/api/uploads` that store a file. Any thread may call them."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
         self._all: dict[str, Upload] = {}
 
     def create(self, call: Call) -> Response:
-        """POST `/api/uploads?name=&size=`: reserves the space, and returns the `id` and the size of a piece."""
+        """Handle POST `/api/uploads?name=&size=`, which reserves disk space for a new upload.
+
+        The response has the `id` of the upload and the size of a piece.
+        """
         settings = call.gateway.settings
         require_write_privilege(call)
         user, size = call.account.user, call.number("size")
@@ -66,7 +69,10 @@ class Uploads:
                 upload.file.close()
 
     def _check_room(self, user: str, size: int, user_max_bytes: int) -> None:
-        """One user gets at most half of the space, so that the others can still upload."""
+        """Raise `HttpRefused` or `Busy` if a new upload would exceed a limit on disk space or on the number of uploads.
+
+        One user gets at most half of the space, so that other users can still upload.
+        """
         try:
             free_bytes = shutil.disk_usage(temporary_root()).free
         except OSError as error:
@@ -88,7 +94,7 @@ class Uploads:
             raise Busy("other uploads fill the gateway's space: try again when they are imported")
 
     def append(self, call: Call) -> Response:
-        """PUT `/api/uploads/{id}?offset=`: the next piece. A piece may be sent again."""
+        """Handle PUT `/api/uploads/{id}?offset=`, which stores the next piece of a file. A piece may be sent again."""
         upload, offset, piece = self.find(call), call.number("offset"), call.body
         with self._guard:
             if upload.file.closed or offset > upload.received or offset + len(piece) > upload.size:
@@ -102,7 +108,7 @@ class Uploads:
             return JSONResponse({"received": upload.received})
 
     def delete(self, call: Call) -> Response:
-        """DELETE `/api/uploads/{id}`."""
+        """Handle DELETE `/api/uploads/{id}`, which deletes an uploaded file."""
         upload = self.find(call)
         with self._guard:
             self._all.pop(call.request.path_params["id"], None)
@@ -110,7 +116,7 @@ class Uploads:
         return JSONResponse({})
 
     def find(self, call: Call) -> Upload:
-        """The upload that the request names; raises `HttpRefused` unless it belongs to the request's user."""
+        """Return the upload that the request names. Raises `HttpRefused` unless it belongs to the request's user."""
         user, upload = _user(call), self._all.get(call.request.path_params["id"])
         if upload is None or upload.user != user:
             raise HttpRefused(HTTPStatus.NOT_FOUND, "the gateway no longer has this file: choose it again")
@@ -133,6 +139,6 @@ def require_write_privilege(call: Call) -> None:
 
 
 def _user(call: Call) -> str:
-    """The name of the request's user, once the cluster has accepted the password."""
+    """Return the name of the request's user, after the cluster has accepted the password."""
     with call.session():
         return call.account.user

@@ -1,7 +1,7 @@
-"""The calls of InfluxDB's clients, and of collectors that send its line protocol.
+"""Handles the requests of InfluxDB's clients, and of collectors that send its line protocol.
 
-A collector drops a batch after a 4xx answer, and sends it again after a 5xx answer. So the gateway answers 400 only for
-lines that can never be written, and 503 for errors that may pass.
+A collector drops a batch after a 4xx response, and sends it again after a 5xx response. So the gateway returns 400 only
+for lines that can never be written, and 503 for temporary errors.
 """
 
 import re
@@ -25,25 +25,35 @@ from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.types.status.refused_writes import is_listed
 
 VERSION_HEADERS = {"X-Influxdb-Version": "1.8.10", "X-Influxdb-Build": "OSS"}
-"""Clients choose their calls by this version."""
+"""The headers that present the gateway as a version of InfluxDB. Clients choose their calls by this version."""
 NO_DATABASE = "metrics"
 """The database of lines whose request names none. Clients of QuestDB do not send a name."""
 RETRY_AFTER_S = 2
 SHOWN_LINES = 10
-"""An error names at most so many refused lines with their reasons, and counts all."""
+"""The maximum number of refused lines that an error message lists with their reasons.
+
+The message counts all of them.
+"""
 LINES_MAX_COUNT = 200_000
-"""A body may have millions of short lines, which take gigabytes and minutes. Collectors send some thousands."""
+"""The maximum number of lines in a request.
+
+A body could have millions of short lines, which would take gigabytes and minutes to process, while collectors send only
+a few thousand.
+"""
 
 _UNPRINTABLE = re.compile("[^ -~]")
 _CODES = {
     400: "invalid", 401: "unauthorized", 403: "forbidden", 413: "request too large", 415: "unsupported media type",
     503: "unavailable",
 }  # fmt: skip
-"""How InfluxDB 2 names each status."""
+"""The name that InfluxDB 2 gives to each HTTP status."""
 
 
 def answer_error(error: HttpRefused | RequestError, lines: object = None) -> Response:
-    """An error in a form that clients of InfluxDB 1, 2 and 3 read. Only the last want a list of refused `lines`."""
+    """Return an error response that clients of InfluxDB 1, 2 and 3 can read.
+
+    Only clients of InfluxDB 3 expect the list of refused `lines`.
+    """
     headers = dict(VERSION_HEADERS)
     if isinstance(error, HttpRefused):
         status = error.status
@@ -63,9 +73,10 @@ def answer_error(error: HttpRefused | RequestError, lines: object = None) -> Res
 
 
 def ping(call: Call) -> Response:
-    """GET or HEAD `/ping`. EMQX sends no User-Agent and needs the JSON of IoTDB. InfluxDB's clients need a 204.
+    """Handle GET or HEAD `/ping`, with the response that each kind of client expects.
 
-    Its client for Arduino sends `verbose=true` and needs a 200.
+    EMQX sends no User-Agent, and needs the JSON of IoTDB. InfluxDB's clients need a 204, except for its Arduino client,
+    which sends `verbose=true` and needs a 200.
     """
     if call.parameter("verbose") not in ("", "0", "false"):
         return JSONResponse({"version": VERSION_HEADERS["X-Influxdb-Version"]}, headers=VERSION_HEADERS)
@@ -76,12 +87,12 @@ def ping(call: Call) -> Response:
 
 
 def settings(call: Call) -> Response:
-    """GET `/settings`: the versions of line protocol that clients of QuestDB may send."""
+    """Handle GET `/settings`, which tells clients of QuestDB which versions of line protocol they may send."""
     return JSONResponse({"config": {"line.proto.support.versions": [1]}})
 
 
 def refuse_flux(call: Call) -> Response:
-    """POST `/api/v2/query`."""
+    """Refuse POST `/api/v2/query`, because the gateway does not support the Flux query language."""
     raise HttpRefused(
         HTTPStatus.BAD_REQUEST,
         "this server takes InfluxDB's writes, but has no Flux: query it in SQL, with a client of PostgreSQL "
@@ -96,7 +107,7 @@ class _Target(NamedTuple):
 
 
 class WriteApi(Enum):
-    """The routes for writes."""
+    """The three versions of InfluxDB's API for writes, each with its own route."""
 
     V1 = auto()
     """POST `/write?db=D&rp=POLICY&precision=ns`."""
@@ -106,7 +117,10 @@ class WriteApi(Enum):
     """POST `/api/v3/write_lp?db=D&precision=auto`. `no_sync` and `accept_partial` change nothing."""
 
     def target_of(self, call: Call) -> _Target:
-        """Raises `HttpRefused` for an unknown precision."""
+        """Return the database, retention policy and timestamp precision that a write request names.
+
+        Raises `HttpRefused` for an unknown precision.
+        """
         if self is WriteApi.V1:
             database, policy = call.parameter("db"), call.parameter("rp")
         else:
@@ -148,7 +162,10 @@ def _response_to(outcome: Outcome, api: WriteApi) -> Response:
 
 
 def _joined_response(call: Call, result: Outcome | RequestError, api: WriteApi) -> Response:
-    """A refusal is reported in a session of its own request, because the report names the address of the client."""
+    """Return the response to one request that was written together with others, and report any refusal to the node.
+
+    The report uses a session of that request, because it names the address of the client.
+    """
     if isinstance(result, Outcome):
         if result.refused:
             with suppress(RequestError), call.session_for_rows() as session:
@@ -161,13 +178,13 @@ def _joined_response(call: Call, result: Outcome | RequestError, api: WriteApi) 
 
 
 class Collectors:
-    """Writes by line protocol, and the InfluxQL statements that clients send before their first write."""
+    """The handlers for writes in line protocol, and for the InfluxQL that clients send before their first write."""
 
     def __init__(self) -> None:
         self._writer = LineWriter()
 
     def writes(self, api: WriteApi) -> JoinableHandler:
-        """The handler of a route for writes."""
+        """Return the handler for the write route of one API version."""
         return JoinableHandler(partial(self._write, api), partial(_key_of, api), partial(self._write_joined, api))
 
     def _write(self, api: WriteApi, call: Call) -> Response:
@@ -181,7 +198,7 @@ class Collectors:
         return _response_to(outcome, api)
 
     def _write_joined(self, api: WriteApi, calls: Sequence[Call]) -> list[Response | None]:
-        """Write requests with the same `_key_of`."""
+        """Write several requests together, which must all have the same `_key_of`."""
         database, policy, precision = api.target_of(calls[0])
         bodies = [Body(call.received, call.arrival_ns) for call in calls]
         with calls[0].session_for_rows() as session:
@@ -190,7 +207,7 @@ class Collectors:
         return [None if result is None else _joined_response(call, result, api) for call, result in pairs]
 
     def query(self, call: Call) -> Response:
-        """GET or POST `/query`: the statements in `q`, of the URL or of a form."""
+        """Handle GET or POST `/query`, which runs the InfluxQL statements in `q`, a URL parameter or form field."""
         # InfluxDB's clients change things with GET. A browser may add the login that a proxy has asked its user for.
         call.refuse_unknown_sender("InfluxQL")
         with call.session() as session:

@@ -1,4 +1,4 @@
-"""The statements of InfluxQL that clients and setup scripts send beside their writes."""
+"""Runs the few InfluxQL statements that clients and setup scripts send in addition to their writes."""
 
 import re
 from http import HTTPStatus
@@ -27,13 +27,13 @@ _FORMS = {
     "policies": rf"SHOW\s+RETENTION\s+POLICIES(?:\s+ON\s+{_NAME})?",
     "tag_keys": rf"SHOW\s+TAG\s+KEYS(?:\s+ON\s+{_NAME})?(?:\s+FROM\s+{_NAME})?",
 }
-"""By the method of `InfluxQL` that gets the groups of the pattern."""
+"""The pattern of each supported statement, keyed by the method of `InfluxQL` that receives the pattern's groups."""
 
 Series = list[dict[str, Any]]
 
 
 class InfluxQL:
-    """Runs the statements of one request. `database` is its parameter `db`."""
+    """Runs the InfluxQL statements of one request. `database` is the request's parameter `db`."""
 
     def __init__(self, session: Session, database: str, paths: DevicePaths) -> None:
         self._session = session
@@ -41,7 +41,10 @@ class InfluxQL:
         self._paths = paths
 
     def results(self, text: str) -> list[dict[str, Any]]:
-        """The result of each statement. Raises errors that may pass, and a refused login."""
+        """Run the statements in `text`, and return the result of each.
+
+        Temporary errors and a refused login are raised, while other errors of a statement become its result.
+        """
         if not text.strip():
             raise HttpRefused(HTTPStatus.BAD_REQUEST, 'missing required parameter "q"')
         parts = [found[0].strip() for found in islice(_STATEMENT.finditer(text), STATEMENTS_MAX_COUNT)]
@@ -62,7 +65,10 @@ class InfluxQL:
         return {"error": f"'{statement[:80]}' is not supported here: send SQL to POST /rest/v2/query"}
 
     def create(self, database: str, duration: str, policy: str) -> None:
-        """Only a new database gets the duration as its TTL, so a repeated setup script deletes nothing."""
+        """Create a database unless it exists.
+
+        Only a new database gets the duration as its TTL, so running a setup script again deletes nothing.
+        """
         ttl_ms = _duration_ms(duration)
         is_new = database not in self._names()
         if is_new:
@@ -81,7 +87,7 @@ class InfluxQL:
         self.create(f"{database}{POLICY_SIGN}{policy}", duration, "")
 
     def drop(self, database: str) -> None:
-        """Also drops the databases of its policies. An unknown name is no error."""
+        """Drop a database, and the databases that hold its retention policies. An unknown name is not an error."""
         names = self._names()
         for name in filter(names.__contains__, self._policies(database, names).values()):
             self._session.execute(f"DELETE STORAGE GROUP {sql_path(name)}")
@@ -108,7 +114,10 @@ class InfluxQL:
         return sorted(last_name(str(row[-1])) for row in self._session.query("SHOW STORAGE GROUP"))
 
     def _policies(self, database: str, names: list[str]) -> dict[str, str]:
-        """The database of each policy. One of an earlier release is no policy, whatever its name is."""
+        """Return the name of the database that holds each retention policy of `database`.
+
+        A database that an earlier release created never counts as a policy, whatever its name is.
+        """
         prefix = database + POLICY_SIGN
         own = [name for name in names if name.startswith(prefix)]
         new = [name for name in own if self._session.claim_tag_keys(path_of(name), (), 0).separatesPolicies]
@@ -120,14 +129,14 @@ def _unquoted(text: str) -> str:
 
 
 def _duration_ms(text: str) -> int:
-    """0 means for ever."""
+    """Convert an InfluxQL duration to milliseconds. The result 0 means forever."""
     if text.upper() not in ("", "0", "INF") and not re.fullmatch(f"(?:{_DURATION_PART})+", text):
         raise RequestError(f"the duration {text[:40]!r} is not valid: write it as 7d, 1h30m or INF")
     return sum(int(number) * _UNIT_MS[unit] for number, unit in re.findall(_DURATION_PART, text))
 
 
 def _duration_text(ttl_ms: object) -> str:
-    """A TTL as InfluxDB shows it."""
+    """Format a TTL as InfluxDB shows it, such as `168h0m0s`."""
     if not str(ttl_ms).isdecimal():
         return "0s"
     minutes, seconds = divmod(int(str(ttl_ms)) // 1_000, 60)

@@ -11,13 +11,19 @@ from iotdb_cluster.errors import MalformedInput
 
 
 def query_of(call: Call, kind: type[Any] = dict) -> Any:
-    """As `json_of`, but checks the login first. Handlers of writes have a session before they read the body."""
+    """Check the login, and then parse the body as `json_of` does.
+
+    Handlers of writes do not need this, because they have a session before they read the body.
+    """
     with call.session(for_user_sql=True):
         return json_of(call, kind)
 
 
 def json_of(call: Call, kind: type[Any] = dict) -> Any:
-    """The body as a JSON object, or a list; raises `HttpRefused` 400, or 413 if it has too many parts."""
+    """Parse the body as a JSON object, or as a list if `kind` says so.
+
+    Raises `HttpRefused` 400 for any other body, or 413 if it has too many elements.
+    """
     check_shape(call.body, call.gateway.settings.body_max_bytes)
     try:
         found = json.loads(call.body.decode())
@@ -36,7 +42,7 @@ _REQUIRED = object()
 
 
 def field_of(body: Mapping[str, Any], name: str, kind: type[Any], default: Any = _REQUIRED) -> Any:
-    """A field of the body; raises `MalformedInput`."""
+    """Return a field of the body. Raises `MalformedInput` if it has the wrong type, or is missing without a default."""
     value = body.get(name)
     if value is None and default is not _REQUIRED:
         return default
@@ -47,7 +53,7 @@ def field_of(body: Mapping[str, Any], name: str, kind: type[Any], default: Any =
 
 
 def list_of(body: Mapping[str, Any], name: str, kind: type[Any]) -> list[Any]:
-    """A field that is a list of one kind; raises `MalformedInput`."""
+    """Return a field that is a list of values of one type. Raises `MalformedInput` if it is anything else."""
     values: list[Any] = field_of(body, name, list)
     for value in values:
         if type(value) is not kind:

@@ -1,7 +1,8 @@
 """The REST interface of Apache IoTDB, versions 1 and 2.
 
-An error has the status 200 and a `code` in the body, as in Apache IoTDB. There are two exceptions: a refused login has
-the status 401, and an error that may pass has 503. Clients such as EMQX keep their data after a 503 and send it again.
+An error from the cluster has the status 200 and a `code` in the body, as in Apache IoTDB. There are two exceptions: a
+refused login has the status 401, and a temporary error has 503. Clients such as EMQX keep their data after a 503, and
+send it again.
 """
 
 import json
@@ -28,7 +29,7 @@ from iotdb_cluster.types.paths import stored_node
 ROW_LIMIT = 10_000
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
 LISTING = frozenset({"SHOW", "COUNT", "LIST"})
-"""Statements whose columns are not series."""
+"""The first words of the statements whose columns are not series."""
 
 CODES = {
     StatusCode.SQL_PARSE_ERROR: 700,
@@ -51,17 +52,17 @@ CODES = {
     StatusCode.NO_LEADER: 606,
     StatusCode.NODE_READ_ONLY: 606,
 }
-"""The codes of IoTDB 0.10 as IoTDB numbers them since 1.0."""
+"""For each status code of IoTDB 0.10, the number that IoTDB has used since 1.0."""
 INIT_AUTH_ERROR = 800
 TOO_MANY_ROWS = 708
 
 _WARNING_MAX_BYTES = 2_000
-"""A proxy may refuse a response whose headers exceed 4 kB."""
+"""The maximum length of the header `Sql-Warning`. A proxy may refuse a response whose headers exceed 4 kB."""
 _PLAIN_IN_HEADER = string.punctuation.replace("%", " ")
 
 
 def answer_error(error: HttpRefused | RequestError) -> Response:
-    """An error in IoTDB's form."""
+    """Return an error response in the format of IoTDB's REST interface."""
     if isinstance(error, HttpRefused):
         code = INIT_AUTH_ERROR if error.status == HTTPStatus.UNAUTHORIZED else error.status
         return ErrorResponse({"code": code, "message": error.message}, error.status)
@@ -76,36 +77,39 @@ def answer_error(error: HttpRefused | RequestError) -> Response:
 
 
 def refuse_table_model(call: Call) -> Response:
-    """The routes below `/rest/table`. The status is not 200, so that no collector takes its rows for written."""
+    """Refuse the routes below `/rest/table`, because IoTDB's table model is not supported.
+
+    The status is not 200, so that no collector assumes that its rows were written.
+    """
     raise HttpRefused(HTTPStatus.NOT_FOUND, NO_TABLE_MODEL)
 
 
 class Rest:
-    """The calls of version 1 or 2 of the interface."""
+    """The handlers for version 1 or 2 of the REST interface."""
 
     def __init__(self, version: int) -> None:
         self._version = version
 
     def _key(self, name: str) -> str:
-        """The name of a JSON field in this version: `row_limit` is `rowLimit` in version 1."""
+        """Return the name of a JSON field in this version. For example, `row_limit` is `rowLimit` in version 1."""
         if self._version == 2:
             return name
         first, *others = name.split("_")
         return "deviceId" if name == "device" else first + "".join(map(str.capitalize, others))
 
     def query(self, call: Call) -> Response:
-        """POST `query`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
+        """Handle POST `query`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
         body = query_of(call)
         row_limit = field_of(body, self._key("row_limit"), int, ROW_LIMIT)
         return self._answer(call, field_of(body, "sql", str), row_limit if row_limit > 0 else ROW_LIMIT)
 
     def last(self, call: Call) -> Response:
-        """POST `fastLastQuery`: the newest point of each series below a path."""
+        """Handle POST `fastLastQuery`, which returns the newest point of each series below a path."""
         names = list_of(query_of(call), self._key("prefix_paths"), str)
         return self._answer(call, f"SELECT LAST ** FROM {'.'.join(names)}", ROW_LIMIT)
 
     def change(self, call: Call) -> Response:
-        """POST `nonQuery`: runs any statement, and returns no rows."""
+        """Handle POST `nonQuery`, which runs any statement and returns no rows."""
         sql = field_of(query_of(call), "sql", str)
         with call.session(for_user_sql=True) as session:
             try:
@@ -118,7 +122,10 @@ class Rest:
             return JSONResponse({**SUCCESS, "message": session.warning} if session.warning else SUCCESS)
 
     def insert_tablet(self, call: Call) -> Response:
-        """POST `insertTablet`: rows of one device, by column. An invalid tablet is refused as a whole."""
+        """Handle POST `insertTablet`, which writes rows of one device, given by column.
+
+        An invalid tablet is refused as a whole.
+        """
         with call.session_for_rows() as session:
             body = json_of(call)
             device = field_of(body, self._key("device"), str)
@@ -139,7 +146,7 @@ class Rest:
         return JSONResponse(SUCCESS)
 
     def insert_records(self, call: Call) -> Response:
-        """POST `insertRecords`: rows of many devices. A row that can't be written does not stop the others.
+        """Handle POST `insertRecords`, which writes rows of many devices. A refused row does not stop the others.
 
         Rows without a value are left out. EMQX sends them for messages that lack all fields of its template.
         """
@@ -187,7 +194,10 @@ class Rest:
             return Response(data_set, headers=_warning_header(session), media_type="application/json")
 
     def data_set(self, result: Result, sql: str, row_limit: int) -> str:
-        """A result as JSON in IoTDB's form. Names of series are in `expressions`, other columns in `column_names`."""
+        """Return a query result as JSON in IoTDB's format.
+
+        The names of series are in `expressions`, and those of other columns in `column_names`.
+        """
         times, values = json_columns(result, row_limit)
         is_listing = first_words(sql)[0] in LISTING
         names = json.dumps(result.columns, ensure_ascii=False)
@@ -211,7 +221,10 @@ def _insert(session: Session, rows: JsonRows) -> None:
 
 
 def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], media_type: str) -> Response:
-    """The headers go out before the later pages are read, so they have only the warning of the first page."""
+    """Run a query, and return a response that streams its result.
+
+    The headers are sent before the later pages are read, so they carry only the warning of the first page.
+    """
     headers: dict[str, str] = {}
 
     def parts() -> Generator[bytes, None, None]:
@@ -225,7 +238,10 @@ def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], 
 
 
 def _warning_header(session: Session) -> dict[str, str]:
-    """The body cannot have the warning, because clients that are generated from OpenAPI may refuse an unknown key."""
+    """Return the header `Sql-Warning` with the session's warning, if there is one.
+
+    The warning cannot go into the body, because clients that are generated from OpenAPI may refuse an unknown key.
+    """
     if not session.warning:
         return {}
     encoded = quote(session.warning, _PLAIN_IN_HEADER, errors="replace")

@@ -1,4 +1,4 @@
-"""The calls of Grafana's plugin `apache-iotdb-datasource`."""
+"""Handles the requests of Grafana's plugin `apache-iotdb-datasource`."""
 
 import json
 import re
@@ -17,15 +17,15 @@ MENU_ROW_LIMIT = 100_000
 
 
 def login(call: Call) -> Response:
-    """GET `/grafana/v1/login`: the button "Save & test" of a data source."""
+    """Handle GET `/grafana/v1/login`, which Grafana sends for the button "Save & test" of a data source."""
     with call.session() as session:
         return JSONResponse({**SUCCESS, "timestamp_precision": session.precision.value})
 
 
 def expression(call: Call) -> Response:
-    """POST `/grafana/v1/query/expression`: the columns of a panel.
+    """Handle POST `/grafana/v1/query/expression`, which returns the columns of a panel.
 
-    The plugin takes any answer with a `code` for an error, so a result has none.
+    The plugin treats any response with a `code` as an error, so a result has no `code`.
     """
     body = query_of(call)
     selected, above = (", ".join(list_of(body, name, str)) for name in ("expression", "prefixPath"))
@@ -47,13 +47,16 @@ def expression(call: Call) -> Response:
 
 
 def node(call: Call) -> Response:
-    """POST `/grafana/v1/node`: the names of the child nodes of a path, which may have wildcards."""
+    """Handle POST `/grafana/v1/node`, which lists the names of the children of a path. The path may have wildcards."""
     path = ".".join(list_of({"path": query_of(call, list)}, "path", str)) or "root"
     return JSONResponse(sorted({nodes_of(child)[-1] for child in _first_column(call, f"SHOW CHILD PATHS {path}")}))
 
 
 def variable(call: Call) -> Response:
-    """POST `/grafana/v1/variable`: the values of a template variable. Of child paths it takes the last node."""
+    """Handle POST `/grafana/v1/variable`, which returns the values of a template variable.
+
+    For SHOW CHILD, each value is the last node of a path.
+    """
     sql = field_of(query_of(call), "sql", str)
     texts = _first_column(call, sql)
     is_path = sql.upper().split()[:2] == ["SHOW", "CHILD"]
@@ -61,13 +64,13 @@ def variable(call: Call) -> Response:
 
 
 _WINDOWS = re.compile(r"(\bGROUP\s+BY\s*\(\s*[\[(])\s*(-?\d+)\s*,\s*(-?\d+)(?=\s*[\])])", re.IGNORECASE)
-"""The first and the last time of GROUP BY, if both are numbers."""
+"""Matches the start and the end of the time range of GROUP BY, if both are numbers."""
 
 
 def _for_plugin(column: list[Any], type_name: str) -> list[Any]:
     """Replace values that the plugin cannot read: a null in a text column, and a boolean after a null.
 
-    Booleans become 1 and 0, as which the plugin draws them.
+    Booleans become 1 and 0, which is how the plugin draws them anyway.
     """
     if type_name in AS_STRINGS:
         return ["" if value is None else value for value in column]

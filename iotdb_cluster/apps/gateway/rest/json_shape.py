@@ -1,4 +1,4 @@
-"""Counts the parts of a JSON body before it is parsed.
+"""Limits the number of lists, objects and values in a JSON body before it is parsed.
 
 Python needs 64 bytes or more for each `[],` or `{},`. So 30 kB of gzip could become a gigabyte of objects.
 """
@@ -13,20 +13,23 @@ from iotdb_cluster.types.helpers.sizes import MIB
 DEPTH_MAX = 32
 VALUES_MAX_COUNT = 4_000_000
 LISTS_MAX_COUNT = 1_000_000
-"""A record of `insertRecords` has three."""
+"""The maximum number of lists in a body. Each record of `insertRecords` has three."""
 OBJECTS_MAX_COUNT = 100_000
 COUNTS_FOR_BYTES = 32 * MIB
-"""A gateway that accepts larger bodies than this allows more of each in proportion."""
+"""The body size for which the counts above apply. A gateway that accepts larger bodies raises them in proportion."""
 
 _PIECE_BYTES = 1 * MIB
 _QUOTE = ord('"')
 _NO_STRUCTURE = bytes(set(range(256)) - set(b'"[]{},:'))
 _DEPTH_CHANGES = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
-"""As signed bytes: plus one, and minus one."""
+"""A translation table from opening brackets to +1 and from closing brackets to -1, as signed bytes."""
 
 
 def check_shape(body: bytes, body_max_bytes: int) -> None:
-    """Raise `HttpRefused` 413 for too many parts, or 400 for too deep ones. The body need not be valid JSON."""
+    """Raise `HttpRefused` 413 if a body has too many elements, or 400 if they are nested too deeply.
+
+    The body need not be valid JSON.
+    """
     signs = _signs_outside_strings(body)
     for name, count, usual_limit in (
         ("lists", signs.count(b"["), LISTS_MAX_COUNT),
@@ -44,7 +47,7 @@ def check_shape(body: bytes, body_max_bytes: int) -> None:
 
 
 def _signs_outside_strings(body: bytes) -> bytes:
-    """The brackets, braces, commas and colons that give the body its structure."""
+    """Return the brackets, braces, commas and colons that are outside strings, and so give the body its structure."""
     if b"\\" in body:
         body = body.replace(b"\\\\", b"").replace(b'\\"', b"")
     # Two quotes side by side do not change whether a later sign is in a string. Most bodies have no others left.

@@ -19,16 +19,19 @@ _KINDS: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalTy
 
 
 class _Column(NamedTuple):
-    """What follows from one measurement and its type. Rows that differ still share these."""
+    """The field and the converter for one measurement and its type.
+
+    Rows with different sets of measurements share it.
+    """
 
     field: Field
     convert: Callable[[Any], float]
     code: str
-    """For `struct`."""
+    """The format character of the value for the `struct` module."""
 
 
 class _Form(NamedTuple):
-    """What follows from the measurements and types of a row."""
+    """The converters and the packing function for all rows that have the same measurements and types."""
 
     number: int
     converters: Sequence[Callable[[Any], float]]
@@ -50,7 +53,7 @@ class JsonRows:
         return len(self._times)
 
     def add(self, device: str, time: int, names: Sequence[str], kinds: Sequence[str], values: Sequence[Any]) -> None:
-        """Add a row, unless all its values are null. Raises `RequestError`, and adds nothing then."""
+        """Add a row, unless all its values are null. For an invalid row, raise `RequestError` and add nothing."""
         if None in values or not values:
             cells = [cell for cell in zip(names, kinds, values, strict=True) if cell[2] is not None]
             if not cells:
@@ -88,14 +91,17 @@ class JsonRows:
         return column
 
     def _text(self, value: Any) -> int:
-        """Numbers and booleans become their JSON. A BLOB gets the UTF-8 of the string, as in IoTDB."""
+        """Store a JSON value as a string in the row builder, and return the number that refers to it.
+
+        Numbers and booleans become their JSON text. A BLOB gets the UTF-8 of the string, as in IoTDB.
+        """
         if isinstance(value, list | dict):
             raise ValueError(value)  # noqa: TRY004 - all converters raise this
         return self._builder.add_text(value if isinstance(value, str) else json.dumps(value))
 
 
 def kind_of(name: str, kind: str) -> DataType | LogicalType:
-    """The type called `kind` of a measurement; raises `MalformedInput`."""
+    """Return the data type called `kind`. If there is none, raise `MalformedInput`, which names the measurement."""
     if kind.upper() not in _KINDS:
         raise MalformedInput(f"{name}: unknown type {kind[:80]!r}, expected one of {', '.join(_KINDS)}")
     return _KINDS[kind.upper()]
@@ -123,7 +129,10 @@ def _decimal(value: Any) -> float:
 
 
 def _date(value: Any) -> int:
-    """From 20240131, as in IoTDB, or from the `2024-01-31` that queries return."""
+    """Convert a date to its stored number.
+
+    The date is either `20240131`, as in IoTDB, or the `2024-01-31` that queries return.
+    """
     return date_number(date_text(value) if type(value) is int else str(value))
 
 
@@ -136,4 +145,4 @@ _CONVERTERS: dict[DataType | LogicalType, Callable[[Any], float]] = {
     LogicalType.TIMESTAMP: _integer(64),
     LogicalType.DATE: _date,
 }
-"""For all types but strings. Each raises `ValueError` for a value that does not fit."""
+"""The converter for each type other than strings. Each raises `ValueError` for a value that does not fit."""
