@@ -1,4 +1,7 @@
-"""The refusal of an unknown function. For the functions of IoTDB's extra library, it says what to use instead."""
+"""Builds the error for an unknown function.
+
+For the functions of IoTDB's extra library, the message says what to use instead.
+"""
 
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.sql.expressions import Call

@@ -1,4 +1,4 @@
-"""The calls of the time-weighted aggregates: their arguments and options (docs/sql.md, "Time-weighted aggregates")."""
+"""Checks the arguments and options of time-weighted aggregates (docs/sql.md, "Time-weighted aggregates")."""
 
 import re
 from collections.abc import Mapping
@@ -31,10 +31,10 @@ class Weighted(StrEnum):
 WEIGHTED = frozenset(Weighted)
 
 SERIES = Path("root.the.series")
-"""Stands for the series in the argument of a `Formula`."""
+"""A placeholder for the series in the argument of a `Formula`."""
 
 DEFAULT_GAP_NS = UNITS_NS["d"]
-"""A value holds for so long if the call has no 'max_gap'."""
+"""How long a value is held if the call has no 'max_gap'."""
 
 _OPTIONS = {
     Weighted.AVG: ("max_gap", "method"),
@@ -46,16 +46,16 @@ _DURATION = re.compile(f"([0-9]+({'|'.join(UNITS_NS)}))+", re.IGNORECASE | re.AS
 
 
 class Holding(NamedTuple):
-    """How the value of a series goes on after a point."""
+    """The options that say how the value of a series continues after a point."""
 
     max_gap_ns: int | None
-    """None if the call has no such option."""
+    """The longest time for which a value is held, or None if the call has no 'max_gap'."""
     is_linear: bool
     may_restart: bool
-    """False for a counter whose steps all count as they are."""
+    """Whether a counter may restart from zero. If False, all its steps count as they are."""
 
     def max_gap(self, precision: Precision) -> int:
-        """In the unit of times. Raises 401 if it is no whole number there."""
+        """Return the maximum gap in timestamp units. Raises 401 if it is not a whole number of these units."""
         gap, rest = divmod(self.max_gap_ns or DEFAULT_GAP_NS, UNITS_NS[precision])
         if rest:
             raise ExpressionRefused(
@@ -65,7 +65,7 @@ class Holding(NamedTuple):
 
 
 class Formula(NamedTuple):
-    """A call without the path of its series. All series with the same formula are computed together."""
+    """A time-weighted call without the path of its series. All series with the same formula are computed together."""
 
     function: Weighted
     argument: Expression
@@ -79,25 +79,25 @@ class Formula(NamedTuple):
 
     @property
     def may_round(self) -> bool:
-        """True if DOUBLE may round an integer beyond 2^53, as in `avg` and `sum`."""
+        """Tell whether DOUBLE is allowed to round an integer beyond 2^53, by the same rules as in `avg` and `sum`."""
         return self.rules.rounds_integers or (self.function is Weighted.AVG and self.rules.rounds_means)
 
 
 def weighted_calls(*expressions: Expression | None) -> list[Call]:
-    """The calls of time-weighted aggregates in some expressions."""
+    """Return the calls of time-weighted aggregates in some expressions."""
     parts = (part for each in expressions if each for part in parts_of(each))
     return [part for part in parts if isinstance(part, Call) and part.name in WEIGHTED]
 
 
 def holding_of(call: Call) -> Holding:
-    """Raises 401 for invalid options."""
+    """Parse the options of a call that say how values are held. Raises 401 for invalid options."""
     check_options(call, _OPTIONS[Weighted(call.name)])
     is_linear = choice(call, "method", ("previous", "linear"), "previous") == "linear"
     return Holding(_duration_ns(call, "max_gap", 0) or None, is_linear, flag(call, "restarts", default=True))
 
 
 def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:
-    """Raises 401 for an argument or an option that the function does not accept."""
+    """Build the `Formula` of a call. Raises 401 for an argument or an option that the function does not accept."""
     (argument,) = call.arguments
     paths = [argument.path] if isinstance(argument, Path) else paths_in(argument)
     if len(paths) != 1:
@@ -130,7 +130,7 @@ def _formula(call: Call, series_kind: SqlType, kind: SqlType, rules: Rules) -> F
 
 
 def with_path(expression: Expression, path: Path) -> Expression:
-    """An expression of one series, for another series."""
+    """Return a copy of an expression in which every series is replaced by `path`."""
     if isinstance(expression, Call):
         return replace(expression, arguments=tuple(with_path(argument, path) for argument in expression.arguments))
     return path if isinstance(expression, Path) else expression

@@ -13,15 +13,21 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 BLOCK_WINDOWS = 65_536
 BLOCK_CELLS = 1_048_576
-"""The most windows in memory at once, and the most windows times columns. Longer queries are processed in blocks."""
+"""The maximum of windows times columns in memory at once.
+
+`BLOCK_WINDOWS` limits the windows alone. Longer queries are processed in blocks.
+"""
 
 POINTS_PER_WINDOW = 4
-"""With more points per window than this, a binary search for its bounds is faster than looking at every point."""
+"""The number of points per window above which a binary search for its bounds is faster than visiting each point."""
 
 
 @value
 class Windows:
-    """Window k begins at `start + k * step` and has the length `unit`. None goes beyond `end`, which is included."""
+    """The definition of a sequence of equally long time windows.
+
+    Window k begins at `start + k * step` and has the length `unit`. No window goes beyond `end`, which is inclusive.
+    """
 
     start: int
     end: int
@@ -41,7 +47,7 @@ class Grid:
 
     @classmethod
     def of(cls, windows: Windows | None) -> "Grid":
-        """All windows of a query. None means one window for all points."""
+        """Return the grid of all windows of a query. If `windows` is None, there is one window for all points."""
         if windows is None:
             return cls(1)
         if windows.start > windows.end:
@@ -58,7 +64,7 @@ class Grid:
             yield self.part(range(number, min(number + most, self.count)))
 
     def part(self, numbers: range) -> "Grid":
-        """Some consecutive windows."""
+        """Return the grid of the consecutive windows with these numbers."""
         windows = self.windows
         if windows is None or len(numbers) == self.count:
             return self
@@ -68,27 +74,27 @@ class Grid:
 
     @property
     def overlaps(self) -> bool:
-        """True if a time can lie in several windows."""
+        """Tell whether a timestamp can lie in several windows."""
         return self.windows is not None and self.windows.unit > self.windows.step
 
     @property
     def first(self) -> int:
-        """The first time that can lie in a window."""
+        """Return the first timestamp that can lie in a window."""
         return LEAST_TIME if self.windows is None else self.windows.start
 
     @property
     def last(self) -> int:
-        """The last time that can lie in a window."""
+        """Return the last timestamp that can lie in a window."""
         return GREATEST_TIME if self.windows is None else self.windows.end
 
     def starts(self) -> Times:
-        """The first time of each window; 0 without GROUP BY."""
+        """Return the first timestamp of each window, or a single 0 without GROUP BY."""
         if self.windows is None:
             return np.zeros(1, TIME)
         return self.windows.start + np.arange(self.count, dtype=TIME) * self.windows.step
 
     def lasts(self) -> Times:
-        """The last time of each window."""
+        """Return the last timestamp of each window."""
         if self.windows is None:
             return np.full(1, GREATEST_TIME, TIME)
         starts = self.starts()
@@ -97,7 +103,7 @@ class Grid:
         return starts + np.minimum(left, np.uint64(self.windows.unit - 1)).view(TIME)
 
     def window_of(self, first: int, last: int) -> int | None:
-        """The number of the window that contains both times, or None."""
+        """Return the number of the window that contains both timestamps, or None."""
         windows = self.windows
         if windows is None:
             return 0
@@ -107,7 +113,7 @@ class Grid:
         return number if last - windows.start - number * windows.step < windows.unit else None
 
     def windows_of(self, first: Times, last: Times) -> Positions:
-        """For pairs of times, the number of the window that contains both, or -1."""
+        """Return, for each pair of timestamps, the number of the window that contains both, or -1."""
         windows = self.windows
         if windows is None:
             return np.zeros(len(first), np.int64)
@@ -138,7 +144,9 @@ class Grid:
         return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
 
     def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
-        """As `runs`, but for several parts of `times`, such as devices. The first array has the part of each run.
+        """Divide several parts of `times`, such as devices, into runs as `runs` does.
+
+        An additional first array has the part of each run.
 
         The parts follow each other. The times of each part ascend, and each part has at least one. All must lie between
         `first` and `last`.
@@ -170,7 +178,10 @@ class Grid:
 
 
 def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> tuple[Positions, Positions, Positions]:
-    """As `Grid.runs`, for times that ascend from each of `starts` on. A run never goes beyond the next start."""
+    """Divide timestamps into runs like `Grid.runs`, by computing the window of each one.
+
+    The timestamps ascend from each of `starts` on, and a run never goes beyond the next start.
+    """
     # The difference of two i64 may overflow. Read as u64, the result is correct.
     since = (times - np.int64(windows.start)).view(np.uint64)
     of_each = since // np.uint64(windows.step)
@@ -189,9 +200,10 @@ def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> t
 
 @value
 class Groups:
-    """The first and the last time of each group, both included. Both ascend. Groups may overlap.
+    """Groups of any length, each given by its first and last timestamp, both inclusive.
 
-    Times do not ascend through the rows of several devices. There, the positions of the rows take their place.
+    Both arrays ascend, and groups may overlap. Timestamps do not ascend through the rows of several devices, so row
+    positions take their place there.
     """
 
     starts: Times
@@ -199,19 +211,20 @@ class Groups:
 
     @classmethod
     def of(cls, grid: Grid) -> "Groups":
-        """A group for each window."""
+        """Return a group for each window."""
         return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
 
     @classmethod
     def of_all(cls, grids: Sequence[Grid]) -> "Groups":
-        """A group for each window of consecutive grids."""
+        """Return a group for each window of consecutive grids."""
         parts = list(map(cls.of, grids))
         return cls(np.concatenate([part.starts for part in parts]), np.concatenate([part.lasts for part in parts]))
 
     def in_parts(self, times: Times, ends: Positions) -> "Groups":
-        """These groups for each part of some rows in turn, by the positions of the rows.
+        """Return these groups for each part of some rows in turn, with row positions in place of timestamps.
 
-        The parts end at `ends`, and the times of each one ascend. The last row of an empty group precedes its first.
+        The parts end at `ends`, and the timestamps of each part ascend. The last row of an empty group precedes its
+        first.
         """
         borders = np.append([0], ends)
         if self.count == 1 and (not len(times) or self.first <= times.min() <= times.max() <= self.last):
@@ -237,7 +250,10 @@ class Groups:
         return int(self.lasts[-1])
 
     def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
-        """As `Grid.runs`: the numbers of the groups that contain some of the times, and where each begins and ends."""
+        """Return the numbers of the groups that contain any of `times`, and where each run begins and ends.
+
+        This is the counterpart of `Grid.runs`.
+        """
         if not len(times):
             return times, times, times
         numbers = np.arange(self.lasts.searchsorted(times[0]), self.starts.searchsorted(times[-1], "right"))
@@ -247,6 +263,6 @@ class Groups:
 
 
 FEW_PARTS = 16
-"""Up to this number, a loop over the parts is faster than one step for all."""
+"""The number of parts up to which a loop over them is faster than one vectorized step for all."""
 
 _ONE = np.zeros(1, np.int64)

@@ -19,7 +19,7 @@ from iotdb_cluster.types.schema import DataType
 
 @value
 class InCommonType:
-    """An expression whose numbers share their column with those of other types."""
+    """An expression whose numbers are converted to a common type, because their column also has other numeric types."""
 
     expression: Expression
 
@@ -29,14 +29,17 @@ Output = int | bytes | Expression | InCommonType | None
 
 
 def filter_rows(stream: RowStream, layout: Layout, condition: Expression) -> RowStream:
-    """The rows at which a condition is true, for WHERE and HAVING."""
+    """Return a stream of the rows for which a condition is true, for WHERE and HAVING."""
     return Mapped(stream, stream.data_types, lambda rows: rows.where(Batch(rows, layout).mask(condition)))
 
 
 def evaluate(
     stream: RowStream, layout: Layout, outputs: Sequence[Output], data_types: DataTypes, needed: range | None = None
 ) -> RowStream:
-    """Compute columns. With `needed`, a row is left out unless it has a value at one of these places."""
+    """Return a stream with the computed `outputs` as its columns.
+
+    If `needed` is given, a row is left out unless it has a value in one of these columns.
+    """
 
     def of_batch(rows: Rows) -> Rows:
         rows = evaluated(rows, layout, outputs, data_types)

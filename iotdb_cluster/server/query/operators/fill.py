@@ -1,4 +1,4 @@
-"""FILL: replaces null cells by constants, by previous values, or by interpolation."""
+"""Implements FILL, which replaces nulls with constants, previous values, or interpolated values."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -28,11 +28,14 @@ _FILLED_BY: dict[type, frozenset[DataType]] = {
 """The column types that each kind of constant can fill."""
 
 _ROWS_AT_ONCE = 65_536
-"""Interpolation needs several copies of a column, so larger batches are divided."""
+"""The maximum rows in a batch for interpolation. It needs several copies of a column, so larger ones are divided."""
 
 
 def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
-    """Fill the null cells of the columns at some places, if the method has a value. Times may ascend or descend."""
+    """Return a stream in which the nulls in `columns` are filled, wherever the method yields a value.
+
+    Timestamps may ascend or descend.
+    """
     if fill.method is FillMethod.LINEAR:
         return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMBERS}, guard)
     before: dict[int, Points | None] = dict.fromkeys(columns)  # The last point of each column in previous batches.
@@ -51,7 +54,7 @@ def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColu
 
 
 def fill_devices(rows: RowsByDevice, fill: GapFill, columns: Mapping[int, OutputColumn]) -> RowsByDevice:
-    """As `fill_gaps`, for all rows of several devices at once. No device gets a value of another one."""
+    """Fill nulls like `fill_gaps`, in all rows of several devices at once. No device gets a value from another."""
     times, filled = rows.rows.times, list(rows.rows.columns)
     for place, output in columns.items():
         column = filled[place]
@@ -70,7 +73,10 @@ def fill_devices(rows: RowsByDevice, fill: GapFill, columns: Mapping[int, Output
 
 
 def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[Column, Times], Column]) -> Column:
-    """Interpolate only in the rows from the first to the last value of each device. No gap among them spans two."""
+    """Interpolate only in the rows between the first and the last value of each device.
+
+    No gap in these rows spans two devices.
+    """
     assert column.valid is not None, "there are gaps"
     (known,) = column.valid.nonzero()
     borders = known.searchsorted(np.append([0], rows.ends))
@@ -85,7 +91,10 @@ def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[C
 
 
 class _Interpolated:
-    """Fills linearly. A batch waits while it ends with a gap whose next value has not been read."""
+    """A stream that fills nulls by linear interpolation.
+
+    A batch is held back while it ends with a gap whose next value has not been read.
+    """
 
     def __init__(self, stream: RowStream, columns: Mapping[int, OutputColumn], guard: Guard) -> None:
         self.data_types = stream.data_types
@@ -125,7 +134,7 @@ class _Interpolated:
         self._stream.close()
 
     async def _read(self) -> bool:
-        """Let one more batch wait. Returns False at the end."""
+        """Read one more batch into the waiting queue. Returns False at the end of the stream."""
         rows = await self._stream.next_rows()
         for begin in range(0, len(rows), _ROWS_AT_ONCE):
             part = rows.slice(begin, begin + _ROWS_AT_ONCE)
@@ -139,7 +148,7 @@ class _Interpolated:
 
 
 def _point_of(column: Column, times: Times, which: int) -> Points | None:
-    """A copy of the first (0) or last (-1) point of a column, if it has any."""
+    """Return a copy of the first (0) or last (-1) point of a column, or None if it has no points."""
     places = range(len(times)) if column.valid is None else np.flatnonzero(column.valid)
     return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
 
@@ -191,7 +200,7 @@ def _fill_linear(column: Column, times: Times, before: Points | None, after: Poi
 
 
 def _exact_line(first: Values, last: Values, part: Values, length: Values) -> Values:
-    """The integers at `part / length` of the way from `first` to `last`, rounded towards 0."""
+    """Return the integers at `part / length` of the way from `first` to `last`, rounded towards 0."""
     first, last, part, length = (numbers.astype(object) for numbers in (first, last, part, length))
     scaled = first * length + (last - first) * part
     rounded: Values = np.where(scaled < 0, -(-scaled // length), scaled // length)
@@ -199,7 +208,7 @@ def _exact_line(first: Values, last: Values, part: Values, length: Values) -> Va
 
 
 def _fill_dates(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
-    """As `_fill_linear`, for dates such as 20240229."""
+    """Interpolate like `_fill_linear`, for dates that are stored as numbers such as 20240229."""
     around = [each and Points(each.times, _days_of(each.values)) for each in (before, after)]
     filled = _fill_linear(Column(_days_of(column.values), column.valid), times, *around)
     days = filled.values.astype("M8[D]")
@@ -210,7 +219,7 @@ def _fill_dates(column: Column, times: Times, before: Points | None, after: Poin
 
 
 def _days_of(dates: Values) -> Values:
-    """The days from 1970 to some dates."""
+    """Convert dates such as 20240229 to days since 1970."""
     months = (dates // 10_000 - 1970) * 12 + dates // 100 % 100 - 1
     days: Values = months.astype("M8[M]").astype("M8[D]").astype(np.int64) + dates % 100 - 1
     return days

@@ -13,19 +13,19 @@ from iotdb_cluster.storage.columns.values import TIME, Times
 from iotdb_cluster.types.precision import GREATEST_TIME
 
 _LOW_DIVISOR = 4
-"""A source is read again when a quarter of its batch is left.
+"""The threshold for reading a source again, which happens when a quarter of its batch is left.
 
 Each step visits all sources. If they ran out one after the other, thousands of steps would each give a row or two.
 """
 
 _LEAST_BATCH_ROWS = 512
-"""A shorter batch counts as one of this length, if memory allows that.
+"""The minimum length that a batch is assumed to have, if memory allows that.
 
-It is usually the last of its source, but only the next read shows that.
+A shorter batch is usually the last of its source, but only the next read can confirm that.
 """
 
 _READ_TOGETHER = 256
-"""So many sources are read at the same time. Each needs a coroutine for that."""
+"""The number of sources that are read concurrently. Each needs a coroutine."""
 
 
 class _Input:
@@ -37,7 +37,7 @@ class _Input:
         self.source = source
         self.has_ended = False
         self.size_bytes = 0
-        """A whole batch counts, because merged rows share its arrays."""
+        """The memory that this input holds. The whole batch counts, because merged rows share its arrays."""
         self._rows = empty_rows(source.data_types)
         self._begin = 0
         self._most_rows = self._most_bytes = 0
@@ -48,7 +48,10 @@ class _Input:
         return self._rows.times[self._begin :]
 
     def is_low(self, least_bytes: int) -> bool:
-        """True if it should be read now. A batch counts as at least so many bytes."""
+        """Tell whether so few rows are left that the source should be read now.
+
+        A batch is assumed to have at least `least_bytes`.
+        """
         count = len(self._rows) - self._begin
         if self.has_ended or _LOW_DIVISOR * count > max(self._most_rows, _LEAST_BATCH_ROWS):
             return False
@@ -80,10 +83,10 @@ class _Input:
 
 
 class MergeByTime:
-    """Joins the rows of several sources: one row for each time, with the columns of all sources.
+    """Joins the rows of several sources: one row for each timestamp, with the columns of all sources.
 
-    The times of a source ascend and are unique. About one batch of each is in memory. Up to the earliest last time of
-    these batches, no source can deliver more rows.
+    The timestamps of a source ascend and are unique. About one batch of each source is in memory. Rows are complete up
+    to the earliest last timestamp of these batches, because no source can deliver more rows before it.
     """
 
     def __init__(self, sources: Sequence[RowStream], memory: ReaderMemory) -> None:
@@ -95,7 +98,7 @@ class MergeByTime:
         """The times of the next rows, for which all values were read."""
 
     async def next_rows(self) -> Rows:
-        """The next rows; none at the end. Raises an error of the guard."""
+        """Return the next rows, or an empty batch at the end. Raises if the guard stops the query."""
         self._memory.guard.check()
         if not len(self._times):
             await self._read()

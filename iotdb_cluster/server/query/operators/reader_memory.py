@@ -3,20 +3,26 @@
 from iotdb_cluster.server.query.context import Guard
 
 _READERS_DIVISOR = 3
-"""Readers get a third of the free memory. The rest is for the row group in decoding, for joined rows and for a page."""
+"""The divisor that gives readers a third of the free memory.
+
+The rest is for the row group that is being decoded, for joined rows and for a page.
+"""
 
 _LEAST_SERIES_BYTES = 256
-"""A series gets room for a few points even if nothing is free. So a query at its limit fails, and does not crawl."""
+"""The minimum memory of a series, which is enough for a few points even if nothing is free.
+
+With this minimum, a query at its limit fails instead of crawling.
+"""
 
 
 class ReaderMemory:
-    """What the readers of one stream of rows hold, and what they may hold.
+    """The memory budget for the readers of one stream of rows: what they hold, and what they may hold.
 
     The share shrinks while other operators grow. So reading ahead never takes the memory that a sort needs.
     """
 
     def __init__(self, guard: Guard, series_count: int, most_bytes: int | None = None) -> None:
-        """`series_count` includes the series of other streams that are open at the same time.
+        """Create the budget. `series_count` includes the series of other streams that are open at the same time.
 
         `most_bytes` is the share that another node has allotted, if the rows are read for its query.
         """
@@ -26,13 +32,13 @@ class ReaderMemory:
         self._held_bytes = 0
 
     def share_of(self, series_count: int) -> int:
-        """The bytes that the readers of so many series may hold."""
+        """Return the bytes that the readers of `series_count` series may hold."""
         of_all = (self.guard.spare_bytes + self._held_bytes) // _READERS_DIVISOR
         if self._most_bytes is not None:
             of_all = min(of_all, self._most_bytes)
         return series_count * max(_LEAST_SERIES_BYTES, of_all // self._series_count)
 
     def add(self, size_bytes: int) -> None:
-        """Count more bytes, or fewer for a negative number. Raises an error of the guard above the query's limit."""
+        """Add to the held bytes, or subtract a negative number. The guard raises if the query exceeds its limit."""
         self._held_bytes += size_bytes
         self.guard.track_memory(self, self._held_bytes)

@@ -14,9 +14,10 @@ from iotdb_cluster.server.query.rows import Rows, RowsByDevice, append_batch, co
 from iotdb_cluster.storage.columns.frames import Column, Mask
 
 _LEAST_SORTED = 4_096
-"""With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total.
+"""The number of rows that are collected before a sort with a limit sorts them and drops the surplus.
 
-Wide or long rows are sorted sooner, when they take a quarter of the free memory.
+Sorting fewer rows at once would take longer in total. Wide or long rows are sorted sooner, when they take a quarter of
+the free memory.
 """
 
 _COPIED_BYTES = 9
@@ -25,7 +26,7 @@ _ORDER_BYTES = 16
 
 
 class SortColumn(NamedTuple):
-    """A column to sort by. Without a `place`, it is the time."""
+    """A key to sort by: the column at `place`, or the timestamp if `place` is None."""
 
     place: int | None
     descending: bool = False
@@ -38,9 +39,10 @@ NEWEST_FIRST = SortColumn(None, descending=True)
 def materialize(
     stream: RowStream, guard: Guard, keys: Sequence[SortColumn] = (), limit: int | None = None
 ) -> RowStream:
-    """All rows of a stream as one batch, sorted by `keys` if there are any. The sort is stable.
+    """Return a stream that has all rows of `stream` in one batch, sorted by `keys` if there are any.
 
-    With a `limit`, only the first sorted rows are needed, and the others are dropped while it reads.
+    The sort is stable. With a `limit`, only the first sorted rows are needed, and the others are dropped during the
+    read.
     """
     owner = object()
 
@@ -82,7 +84,10 @@ def sorted_devices(rows: RowsByDevice, keys: Sequence[SortColumn]) -> RowsByDevi
 
 
 def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) -> Rows:
-    """One batch. Each column is freed as soon as it is copied, so `parts` is empty afterwards."""
+    """Concatenate `parts` into one batch, and sort and limit it if there are `keys`.
+
+    Each column is freed as soon as it is copied, so `parts` is empty afterwards.
+    """
     pieces = [list(each) for each in zip(*[(Column(part.times), *part.columns) for part in parts], strict=True)]
     parts.clear()
     columns = [concat_columns(pieces.pop(0)) for _ in range(len(pieces))]
@@ -96,7 +101,10 @@ def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) ->
 
 
 def _candidates(columns: Sequence[Column], key: SortColumn, limit: int) -> Mask | None:
-    """The rows that can be among the first ones, by a first key of numbers. That is much faster than to sort all."""
+    """Return a mask of the rows that can be among the first `limit`, judging by a numeric first key.
+
+    This is much faster than sorting all rows. Returns None if the shortcut does not apply.
+    """
     column = columns[0 if key.place is None else 1 + key.place]
     values = column.values if column.valid is None else column.values[column.valid]
     if values.dtype.hasobject or not 0 < 2 * limit < len(values):
@@ -109,7 +117,7 @@ def _candidates(columns: Sequence[Column], key: SortColumn, limit: int) -> Mask 
 
 
 def _order(columns: Sequence[Column], keys: Sequence[SortColumn]) -> NDArray[np.intp]:
-    """The positions of the rows in sorted order. The first column has the times."""
+    """Return the positions of the rows in sorted order. The first column has the timestamps."""
     arrays: dict[str, pa.Array] = {}
     order: list[tuple[str, str]] = []
     for number, key in enumerate(keys):

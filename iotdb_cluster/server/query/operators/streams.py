@@ -16,10 +16,13 @@ class RowStream(Protocol):
 
     @property
     def data_types(self) -> DataTypes:
-        """The types of the columns."""
+        """Return the types of the columns."""
 
     async def next_rows(self) -> Rows:
-        """The next batch, of any size. At the end it is empty, also in later calls."""
+        """Return the next batch, of any size.
+
+        At the end of the stream, this and all later calls return an empty batch.
+        """
 
     def close(self) -> None:
         """Free everything. A second call does nothing."""
@@ -48,7 +51,10 @@ class Mapped:
 
 
 class Computed:
-    """Computes each batch when it is needed, by the next of some steps. `free` frees what the steps share."""
+    """A stream that computes each batch on demand, by running the next of its `steps`.
+
+    `free` releases what the steps share.
+    """
 
     def __init__(self, data_types: DataTypes, steps: Iterable[Step], free: Free = lambda: None) -> None:
         self.data_types = data_types
@@ -67,7 +73,7 @@ class Computed:
 
 
 def in_memory(rows: Rows, data_types: DataTypes) -> RowStream:
-    """A stream of one batch."""
+    """Return a stream that consists of one batch."""
 
     async def whole() -> Rows:
         return rows
@@ -96,7 +102,7 @@ class Limit:
         self.data_types = stream.data_types
 
     async def next_rows(self) -> Rows:
-        """The next remaining rows; none at the end."""
+        """Return the next rows within the limit, or an empty batch at the end."""
         while self._left != 0 and len(rows := await self._stream.next_rows()):
             skipped = min(self._to_skip, len(rows))
             self._to_skip -= skipped
@@ -122,7 +128,7 @@ class Concat:
         self._now: RowStream | None = None
 
     async def next_rows(self) -> Rows:
-        """The next rows; none at the end."""
+        """Return the next rows, or an empty batch at the end."""
         while True:
             if self._now is None:
                 self._now = next(self._streams, None)
@@ -149,7 +155,7 @@ class SharedRows:
         self._rows: Rows | None = None
 
     def columns(self, positions: Sequence[int]) -> RowStream:
-        """All rows with the columns at these positions, as one batch."""
+        """Return a stream of all rows as one batch, with only the columns at `positions`."""
 
         async def selected() -> Rows:
             if self._rows is None:
@@ -178,10 +184,10 @@ class Pages:
         self.data_types = stream.data_types
         self._ready = empty_rows(stream.data_types)
         self.is_at_end = False
-        """False may also mean that rows were not read to the end yet."""
+        """True if all rows have been read. False may also mean that no read has reached the end yet."""
 
     async def page(self, count: int, max_bytes: int) -> Rows:
-        """The next `count` rows, or fewer at the end or if more would exceed `max_bytes`.
+        """Return the next `count` rows, or fewer at the end or if more would exceed `max_bytes`.
 
         A row that is larger than `max_bytes` is returned alone, so that every call makes progress.
         """
@@ -201,7 +207,7 @@ class Pages:
         return concat_rows(parts, self._stream.data_types)
 
     async def read_ahead_to_end(self) -> bool:
-        """True if there are no more rows. To find out, this may read the next batch and keep it for the next page."""
+        """Tell whether there are no more rows. This may read the next batch, and keep it for the next page."""
         if not len(self._ready) and not self.is_at_end:
             self._ready = await self._stream.next_rows()
             self.is_at_end = not len(self._ready)

@@ -1,4 +1,4 @@
-"""Computes results in batches that fit into memory, although their strings have no known length before."""
+"""Computes results in batches that fit into memory, although the length of their strings is not known in advance."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -8,11 +8,11 @@ from iotdb_cluster.server.query.operators.streams import Step
 from iotdb_cluster.server.query.rows import Rows, empty_rows
 
 PARTS_OF_A_BATCH = 4
-"""A batch whose strings are too long is divided into so many."""
+"""The number of parts into which a batch is divided if its strings are too long."""
 
 
 def fitting_steps(guard: Guard, count: int, rows_of: Callable[[range], Awaitable[Rows]]) -> Iterator[Step]:
-    """Yield steps that compute so many windows or series in order. Run each step before you take the next one.
+    """Yield steps that compute `count` windows or series in order. Run each step before you take the next one.
 
     The first step tries all at once. A step whose strings grow too long gives no rows, and its parts follow.
     """

@@ -1,4 +1,7 @@
-"""Plans the aggregates of scopes. If possible, points are aggregated where they are stored, and many scopes at once."""
+"""Plans the aggregates of a query's scopes, which are its independently computed parts (see `scopes.py`).
+
+If possible, points are aggregated where they are stored, and for many scopes at once.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -45,19 +48,19 @@ from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
 
 _NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
-"""Functions whose result is null if an argument is."""
+"""The functions whose result is null if any argument is null."""
 
 _CELLS_TOGETHER = 131_072
-"""The most windows times columns of scopes that are aggregated at once. All their results wait in memory."""
+"""The maximum of windows times columns for scopes that are aggregated at once. All their results wait in memory."""
 
 _SERIES_TOGETHER = 16
-"""About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
+"""The approximate number of series that are open at once when rows are aggregated. Each holds a batch in memory."""
 
 _Feed = tuple[int, Sequence[Expression]]
 
 
 def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
-    """The rows of a scope at which its condition is true. The caller needs at most `limit` of them."""
+    """Return a stream of the rows of a scope that meet its condition. The caller needs at most `limit` of them."""
     pushed, residual = scope.pushed
     condition = all_of(times, pushed)
     if not scope.aggregates and scope.scanned is not None:
@@ -78,7 +81,10 @@ class AggregatePlanner:
         self._context = context = sources.context
         self._sources = sources
         self._merged = None if bound.classes is None or bound.query.by_device else bound.classes
-        """The classes whose devices are merged. A device that is computed alone has a scope of its own."""
+        """The device classes whose members are merged, if any.
+
+        A device that is computed alone has a scope of its own.
+        """
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
@@ -90,7 +96,10 @@ class AggregatePlanner:
             self._weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
-        """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
+        """Yield each scope with a stream of its aggregated groups.
+
+        With time windows, `offset` and `limit` select among the windows of all scopes.
+        """
         count = 1 if self.calendar is None else self.calendar.count
         end = count * len(scopes) if limit is None else offset + limit
         if len(scopes) == 1 and offset < min(count, end):
@@ -114,7 +123,7 @@ class AggregatePlanner:
                     at += len(scope.aggregates)
 
     def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
-        """Divide scopes into runs that are aggregated at once. That takes about as long as for one of them."""
+        """Divide scopes into runs that are aggregated at once. A run takes about as long as a single scope."""
         has_windows = self._grouping is None or self.calendar is not None
         most = min(BOUND_MATCHES, _CELLS_TOGETHER // (numbers.stop - numbers.start)) if has_windows else 0
         run: list[Scope] = []
@@ -132,7 +141,7 @@ class AggregatePlanner:
         yield tuple(run)
 
     def of_scope(self, scope: Scope) -> RowStream:
-        """All groups of one scope."""
+        """Return a stream of all aggregated groups of one scope."""
         return self._groups(scope, range(1 if self.calendar is None else self.calendar.count))
 
     def _groups(self, scope: Scope, numbers: range) -> RowStream:
@@ -169,7 +178,10 @@ class AggregatePlanner:
         return partial(class_aggregator, self._sources.finder, Members(self._merged.members))
 
     async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
-        """The rows of a scope that has time-weighted aggregates. Its other aggregates take their usual way."""
+        """Compute a block of windows for a scope with time-weighted aggregates.
+
+        Its other aggregates are computed in the usual way.
+        """
         assert self._weighted is not None, "the planner has seen the scope"
         found = await self._weighted.columns(list(scope.weighted.values()), Groups.of(block))
         weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
@@ -181,7 +193,7 @@ class AggregatePlanner:
         return Rows(lasts if self._shows_last else block.starts(), (*columns, Column(lasts)))
 
     async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
-        """Sessions and other groups that follow from the rows. All rows are in memory."""
+        """Aggregate sessions and other groups whose borders depend on the rows. All rows are read into memory."""
         with closing(self._all_rows(scope)) as everything:
             rows, control, kind = await everything.next_rows(), None, None
             if scope.control is not None:
@@ -199,7 +211,10 @@ class AggregatePlanner:
         return materialize(filtered_rows(scope, self._times, self._sources), self._context)
 
     def _inputs(self, scope: Scope) -> list[Input]:
-        """The rows to aggregate. If calls do not depend on other series, only a few series are open at a time."""
+        """Return the sources of the rows to aggregate.
+
+        If calls do not depend on other series, only a few series are open at a time.
+        """
         if scope.devices:
             return [each for device in scope.devices for each in self._inputs(device)]
         feeds = _feeds(scope)
@@ -218,7 +233,7 @@ class AggregatePlanner:
         return self._read_ahead(inputs, parts)
 
     def _read_ahead(self, inputs: list[Input], parts: Sequence[Scope]) -> list[Input]:
-        """Let scans read the inputs, if they are many, and each has the series of one device."""
+        """Make the inputs read ahead with device scans, if there are many and each has the series of one device."""
         devices = [{split_series(series.path)[0] for series in part.series} for part in parts]
         scanned = scan_condition(self._times, ())
         if not has_many_series(len(parts)) or not can_scan(self._sources.node):
@@ -241,7 +256,7 @@ def _types_of(scope: Scope) -> DataTypes:
 
 
 def _feeds(scope: Scope) -> list[_Feed]:
-    """The number and the arguments of each call. A call of merged series comes once for each of them."""
+    """Return the index and the arguments of each call. A call on merged series appears once for each of them."""
     feeds: list[_Feed] = []
     for number, call in enumerate(scope.aggregates):
         merged = merged_in(call) if call.name != "count_time" else []
@@ -275,7 +290,7 @@ def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[
 
 
 def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
-    """True if rows count only where a series of the arguments has a value. The last argument decides that."""
+    """Tell whether a call ignores the rows in which its own series have no value. The last argument decides this."""
     parts = list(parts_of(arguments[-1]))
     is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
     return is_strict and any(isinstance(part, Path) for part in parts)
@@ -283,7 +298,7 @@ def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
 
 @lru_cache(8)
 def joined_scope(scopes: tuple[Scope, ...]) -> Scope:
-    """One scope with the series and the aggregates of several."""
+    """Return one scope that has the series and the aggregates of all the given scopes."""
     series = tuple([each for scope in scopes for each in scope.series])
     kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}
     return Scope(scopes[0].rules, (), series, kinds, (), tuple([call for each in scopes for call in each.aggregates]))

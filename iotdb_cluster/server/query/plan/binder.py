@@ -1,4 +1,14 @@
-"""Binds a SELECT to the existing series, and divides it into scopes. No points are read."""
+"""Binds a SELECT to the existing series, and divides it into scopes. No points are read.
+
+A parsed statement has only path patterns, such as `root.plant.*.t`. Binding replaces each pattern with the series that
+it matches, checks the types of all expressions, and names the columns of the result. The outcome is a `BoundQuery`,
+which consists of *scopes*: the parts that are computed independently, such as the devices of ALIGN BY DEVICE (see
+`scopes.py`). The caller looks up `Binder.patterns` in the schema, and passes the matches to `Binder.bind` as a
+*catalog*.
+
+Binding many series is expensive, and clients repeat their statements with other time ranges. So the conditions on time
+are set aside, and the rest is cached. A cached binding is reused only if the catalog is still the same.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -63,15 +73,21 @@ _TAGS_WITH_ROW_GROUPS = (
 _ANY_WINDOWS = TimeGroups(0, 1, CalendarDuration(0, 1), CalendarDuration(0, 1))
 
 MAX_READS_APART = 20_000
-"""The most series to open at once with DISABLE ALIGN, where each column opens all series of the condition."""
+"""The maximum number of series to open at once with DISABLE ALIGN.
+
+There, each column opens all series of the condition.
+"""
 MAX_CELLS_OF_PARTS = 40 * MAX_MATCHES
-"""The most devices times columns. Each device has a place for each column, also if it lacks the series."""
+"""The maximum of devices times columns. Each device has a place for each column, even if it lacks the series."""
 _MOST_LISTED_PATTERNS = 16
-"""Each pattern needs a listing of its own, whereas single series are found for all patterns at once."""
+"""The maximum number of patterns for which SELECT LAST lists runs of series.
+
+Each pattern needs a listing of its own, whereas single series are found for all patterns at once.
+"""
 _MOST_UNMATCHED = 10
 
 Part = TypeVar("Part", bound=Hashable)
-"""A device, or the values of some tags."""
+"""The key of one part of a query: a device, or the values of some tags."""
 Outputs = list[tuple[str, Expression]]
 """Selected expressions with the names of their columns."""
 
@@ -96,13 +112,19 @@ class Binder:
 
     @property
     def may_read_runs(self) -> bool:
-        """True for SELECT LAST of a few patterns. It treats all series alike, so a sample is enough to bind it."""
+        """Tell whether the query is a SELECT LAST of a few patterns, whose series may be listed in runs.
+
+        Such a query treats all series alike, so a sample is enough to bind it.
+        """
         query = self._query
         has_all_series = query.series_limit is None and not query.series_offset
         return query.last and has_all_series and len(self.patterns) <= _MOST_LISTED_PATTERNS
 
     def device_patterns(self, catalog: Catalog) -> Sequence[str]:
-        """More such patterns. If paths match below, the devices of a query are only known from the first ones."""
+        """Return additional patterns that the catalog must have, once it has the matches of `patterns`.
+
+        If a path also matches the series below it, the devices of a query are known only from those first matches.
+        """
         query, rules = self._key
         paths = [path for path in self._shape.other_paths if not is_full(path)]
         if not (paths and query.by_device and rules.matches_below):
@@ -112,7 +134,7 @@ class Binder:
         return [series_path(device, path) for path in dict.fromkeys(paths) for device in devices]
 
     def bind(self, catalog: Catalog) -> BoundQuery:
-        """The query with its series. Without any, it has no scope."""
+        """Bind the query to the series in `catalog`. If there are none, the result has no scopes."""
         if self._known is not None and self._known.catalog == catalog:
             found = self._known.bound
         else:
@@ -137,7 +159,7 @@ class Binder:
 
 
 class _Shape(NamedTuple):
-    """How often a checked query uses each pattern, and its paths outside of the selected items."""
+    """The paths of a checked query: how often it uses each pattern, and its paths outside of the selected items."""
 
     patterns: Mapping[str, int]
     other_paths: list[str]
@@ -150,14 +172,14 @@ class _KnownStatement(NamedTuple):
 
 
 class StatementCache(BoundedCache[tuple[Query, Rules], _KnownStatement]):
-    """Bound statements, with the series that they were bound to. The size counts series."""
+    """A cache of bound statements, with the series that they were bound to. Its size is measured in series."""
 
     def __init__(self) -> None:
         super().__init__(4 * BOUND_MATCHES)
 
 
 _CHARACTERS_PER_SERIES = 4
-"""The tree of so many characters of a statement takes about as much memory as a series."""
+"""The number of characters of a statement whose syntax tree takes about as much memory as one series."""
 
 
 def _shape_of(query: Query) -> _Shape:
@@ -169,7 +191,10 @@ def _shape_of(query: Query) -> _Shape:
 
 
 def _check_functions(query: Query) -> None:
-    """This check comes first. The later ones would take an unknown aggregate for raw data, and blame GROUP BY."""
+    """Refuse unknown functions.
+
+    This check comes first, because the later ones would take an unknown aggregate for raw data, and blame GROUP BY.
+    """
     for expression in (*[item.expression for item in query.items], query.having, *query.sort_expressions):
         for part in parts_of(expression) if expression else ():
             if isinstance(part, Call) and part.written and part.name not in SCALARS and part.name not in AGGREGATES:
@@ -220,7 +245,7 @@ def _unmatched(query: Query, catalog: Catalog) -> tuple[tuple[str, str], ...]:
 
 
 def _devices_of(query: Query, catalog: Catalog) -> list[str]:
-    """The devices of the selected series, in the order of FROM."""
+    """Return the devices of the selected series, in the order of FROM."""
     paths = paths_in(*[item.expression for item in query.items])
     found = [series for prefix in query.prefixes for path in paths for series in catalog[series_path(prefix, path)]]
     return list(dict.fromkeys(split_series(series.path)[0] for series in found))
@@ -359,7 +384,7 @@ class _QueryBinder(ScopeBinder):
             items.append(Item(replace(call, written=call.written.lower()), item.alias))
 
         def name_of(series: KnownSeries, path: Path) -> str:
-            """Series of different measurements are never merged."""
+            """Return the name under which a series is merged. Series of different measurements are never merged."""
             name = split_series(self.shown(series, path.path))[1]
             return self.rules.path_text(path.path if nodes_of(path.path)[-1] == name else name)
 
@@ -397,11 +422,17 @@ class _QueryBinder(ScopeBinder):
         return self._of_parts(query.tags, outputs, scopes)
 
     def _tested_series(self, path: Path) -> Sequence[Expression]:
-        """As with ALIGN BY DEVICE, a path of the condition needs a match only below one of the paths of FROM."""
+        """Return the series that a path of WHERE matches.
+
+        As with ALIGN BY DEVICE, the path needs a match below only one of the paths of FROM.
+        """
         return [Path(series.path) for series in self.matches(path.path)] or self.series(path)
 
     def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
-        """The scope of a group of tags, with one for each of its devices. Only those have the condition."""
+        """Return the scope of a tag group with a nested scope for each device.
+
+        Only the nested scopes have the condition.
+        """
         kinds = dict(group.kinds)
         known = {series.path: series for series in group.series}
         devices = []
@@ -432,7 +463,7 @@ class _QueryBinder(ScopeBinder):
         names: Choices,
         *taken: str,
     ) -> tuple[Outputs, dict[Part, list[Expression | None]]]:
-        """The columns that all parts share, and for each part that has any of them its own expressions.
+        """Return the columns that all parts share, and the expressions of each part that has any of these columns.
 
         `of_parts` returns the series of a path in each part, and `names` returns their names in the columns.
         """
@@ -465,7 +496,7 @@ class _QueryBinder(ScopeBinder):
 
     @property
     def _items(self) -> list[Item]:
-        """The selected items but the time, which each row has anyway."""
+        """Return the selected items except the time, which each row has anyway."""
         return [item for item in self.query.items if not isinstance(item.expression, Time)]
 
     def _labelled(self, item: Item, choices: Choices) -> Outputs:
@@ -479,14 +510,14 @@ class _QueryBinder(ScopeBinder):
         return self.rules.path_text(split_series(path)[1] if self.query.by_device else path)
 
     def _cut(self, outputs: Outputs) -> Outputs:
-        """The columns that SLIMIT and SOFFSET leave."""
+        """Return the columns that remain after SLIMIT and SOFFSET."""
         offset, limit = self.query.series_offset, self.query.series_limit
         if offset >= max(1, len(outputs)) and self.rules.needs_match:
             raise ExpressionRefused(f"SOFFSET {offset}: there are {len(outputs)} columns")
         return outputs[offset : None if limit is None else offset + limit]
 
     def _column(self, label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
-        """A column of the answer. Its type must be the same in all scopes, unless all have numbers."""
+        """Return one column of the result. Its type must be the same in all scopes, unless all types are numeric."""
         found: dict[SqlType, Scope] = {}
         for scope in scopes:
             output = scope.outputs[place]
@@ -518,14 +549,17 @@ class _QueryBinder(ScopeBinder):
 
 
 def _with_common_types(scope: Scope, columns: Sequence[OutputColumn]) -> Scope:
-    """The scope with a note of the outputs that are numbers of another type than their columns."""
+    """Return the scope with `converted` set to the outputs whose numeric type differs from that of their column."""
     kinds = [None if output is None else kind_of(output, scope.kinds) for output in scope.outputs]
     places = [at for at, kind in enumerate(kinds) if kind is not None and stored_as(kind) is not columns[at].data_type]
     return replace(scope, converted=frozenset(places)) if places else scope
 
 
 def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression]:
-    """The selected expressions without repeats, by the names of their columns. `taken` are names of other columns."""
+    """Return the distinct selected expressions by column name.
+
+    Raises if two different columns have the same name. `taken` has the names of other columns.
+    """
     found: dict[str, Expression] = {}
     for label, expression in outputs:
         known = found.setdefault(label, expression)

@@ -28,11 +28,14 @@ from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 _FEWER = 8
-"""After a refusal or too long strings, a batch is repeated with so many times fewer devices."""
+"""The factor by which a batch of devices shrinks when it is repeated after a refusal or too long strings."""
 
 
 class DeviceBatches:
-    """The rows of all devices. `types` are those of the device, the outputs and the keys of ORDER BY."""
+    """Computes the rows of all devices in batches.
+
+    `types` has the types of the device column, the outputs and the keys of ORDER BY.
+    """
 
     def __init__(
         self,
@@ -56,9 +59,9 @@ class DeviceBatches:
         self._offers = Offers()
 
     def streams(self, alone: Callable[[Scope], RowStream], needed_rows: int | None) -> Iterator[RowStream]:
-        """Read each stream to its end before taking the next one. The caller will probably stop after `needed_rows`.
+        """Yield streams that together have the rows of all devices. Read each to its end before taking the next.
 
-        `alone` computes a device that no batch can.
+        The caller will probably stop after `needed_rows`. `alone` computes a device that no batch can handle.
         """
         device_count = len(self._scopes.devices)
         if needed_rows is not None:
@@ -72,7 +75,10 @@ class DeviceBatches:
             yield from (alone(self._scopes.scope_of(position)) for position in range(begin, self._done))
 
     async def edge_time(self, limit: RowLimit) -> int | None:
-        """The time of the last of the newest or oldest stored rows of all devices. None if there are fewer."""
+        """Return the timestamp at which the newest or oldest `limit.count` stored rows of all devices end.
+
+        Returns None if there are fewer rows.
+        """
         scans = self._source.scans
         scan = replace(
             scans[0],
@@ -108,7 +114,7 @@ class DeviceBatches:
         return self._joined(parts, offered.start)
 
     def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
-        """The rows of a class as the answer has them, apart from their label."""
+        """Turn the rows of a device class into rows of the result, except for their device label."""
         self._finder.context.check()
         if scope.having is not None and len(rows):
             rows = rows.where(Batch(rows.rows, scope.result_layout, rows.ends).mask(scope.having))
@@ -122,7 +128,10 @@ class DeviceBatches:
         return self._sorted_and_filled(scope, rows)
 
     def _sorted_and_filled(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
-        """Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after it."""
+        """Apply ORDER BY and FILL to the rows of each device.
+
+        Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
+        """
         fill, order = self._bound.query.fill, self._order
         if fill is not None and fill.method is FillMethod.PREVIOUS:
             return fill_devices(sorted_devices(rows, order.within_scope), fill, self._bound.filled_columns(scope))
@@ -132,7 +141,10 @@ class DeviceBatches:
         return rows if order.across_scopes else sorted_devices(rows, order.within_scope)
 
     def _joined(self, parts: Sequence[ClassRows], first: int) -> Rows:
-        """The rows in the order of their devices, and with their labels. The batch begins at the position `first`."""
+        """Join the rows of all classes in the order of their devices, and add the device labels.
+
+        `first` is the position of the batch's first device.
+        """
         if not parts:
             return empty_rows(self._types)
         unlabelled = range(1, len(self._types))

@@ -1,4 +1,8 @@
-"""Binds a statement about many devices to only a few of them (docs/internals/reads.md, "Classes of devices")."""
+"""Binds a statement about many devices to only a few of them (docs/internals/reads.md, "Classes of devices").
+
+Devices that a statement treats alike, such as those with the same measurements, form a *class*. The statement is bound
+to one *sample* device of each class, and that binding stands for all members of the class.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -21,35 +25,52 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path
 
 MANY_MATCHES = 64
-"""Fewer series are quickly bound."""
+"""The number of matching series from which classes are used. Fewer series are quick to bind one by one."""
 
 _MOST_PATTERNS = 64
-"""Each pattern needs a listing of its own, whereas single series are found for all patterns at once."""
+"""The maximum number of patterns for which classes are used.
+
+Each pattern needs a listing of its own, whereas single series are found for all patterns at once.
+"""
 
 _MERGEABLE = STANDARD - {Function.FIRST_VALUE, Function.LAST_VALUE}
-"""Among merged series with a point at the same time, the first one has these two values. A scan would take any."""
+"""The functions that a scan can compute for the merged series of a whole class.
+
+`first_value` and `last_value` are excluded: if several series have a point at the same time, the first series must win,
+but a scan would take any.
+"""
 
 
 class SampleStatements(StatementCache):
-    """Apart from the statements that are bound to all series, because one statement may be tried in both ways."""
+    """A cache of statements that are bound to sample devices.
+
+    It is separate from the cache of statements that are bound to all series, because one statement may be tried in both
+    ways.
+    """
 
 
 class FewMatches(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
-    """The patterns that had few matches the last time. Their next statement does not look for classes."""
+    """A cache of whether patterns had few matches the last time.
+
+    If so, their next statement does not look for classes.
+    """
 
     def __init__(self) -> None:
         super().__init__(BOUND_MATCHES)
 
 
 class SampleCatalogs(BoundedCache[object, Catalog]):
-    """The series of the samples, so that a repeated statement gets the same objects. The size counts series."""
+    """A cache of the series of sample devices, so that a repeated statement gets the same objects.
+
+    Its size is measured in series.
+    """
 
     def __init__(self) -> None:
         super().__init__(4 * BOUND_MATCHES)
 
 
 class ClassBinder:
-    """Binds a statement to a sample of each class."""
+    """Binds a statement to one sample device of each device class."""
 
     def __init__(self, catalog: CatalogReader, query: Query, rules: Rules, patterns: Sequence[str]) -> None:
         self._catalog = catalog
@@ -60,12 +81,15 @@ class ClassBinder:
         self._patterns = tuple(patterns)
 
     def remember(self, catalog: Catalog) -> None:
-        """Note the matches of a statement that was bound to all of them."""
+        """Record whether a statement that was bound to all its series had only a few matches."""
         is_few = sum(map(len, catalog.values())) < MANY_MATCHES
         self._caches.of(FewMatches).put((self._patterns, self._rules), is_few, len(self._patterns))
 
     async def bound(self, grants: frozenset[str] | None, seen: Callable[[Catalog], Catalog]) -> BoundQuery | None:
-        """None if the statement needs all its series. `seen` turns series into what the user's statement sees."""
+        """Bind the statement to sample devices, or return None if it needs all its series.
+
+        `seen` converts a catalog to the form that the user's statement sees.
+        """
         classes = await self._classes(grants)
         if classes is None:
             return None
@@ -123,7 +147,10 @@ class ClassBinder:
 
 
 def _can_merge(bound: BoundQuery) -> bool:
-    """True if scans can aggregate whole classes. A condition on merged series is about all devices together."""
+    """Tell whether scans can aggregate whole classes.
+
+    They cannot with a condition on values, because a condition on merged series applies to all devices together.
+    """
     return all(
         scope.where is None and scope.pushed_calls is not None and can_scan_aggregates(scope.pushed_calls, bound.times)
         for scope in bound.scopes
@@ -135,7 +162,10 @@ def _other_paths(query: Query) -> list[str]:
 
 
 def _has_form(query: Query, rules: Rules) -> bool:
-    """False if the text alone shows that the statement needs all its series. That saves the search for classes."""
+    """Tell whether the form of a statement allows binding it to samples.
+
+    If the text alone shows that the statement needs all its series, the search for classes is saved.
+    """
     if query.last or query.fill_at or not query.aligned:
         return False
     expressions = [*[item.expression for item in query.items], query.having, *query.sort_expressions]

@@ -25,16 +25,22 @@ class DeviceScopes:
 
     devices: Values
     labels: Values
-    """The devices as the column `Device` has them."""
+    """The names of the devices as they appear in the column `Device`."""
     class_of: Positions
     samples: Mapping[int, Scope]
-    """By class. The scope names the series of one device, and stands for the same measurements of all others."""
+    """The scope of each class.
+
+    It names the series of one device, and stands for the same measurements of all others.
+    """
     scope_of: Callable[[int], Scope]
-    """Returns the scope that names the series of the device at a position."""
+    """A function that returns the scope with the series of the device at a position."""
 
 
 def can_batch(finder: RouteFinder, bound: BoundQuery) -> bool:
-    """True if each scope needs only the rows of its own device, and if its groups fit into memory."""
+    """Tell whether devices can be computed in batches.
+
+    Each scope must need only the rows of its own device, and its groups must fit into memory.
+    """
     if not bound.query.by_device or bound.query.fill_at or not can_scan(finder.node):
         return False
     if any(scope.weighted or scope.device is None for scope in bound.scopes):
@@ -54,7 +60,10 @@ def _fits_batch(bound: BoundQuery, context: QueryContext) -> bool:
 
 
 def device_scopes(finder: RouteFinder, bound: BoundQuery, ordered: Sequence[Scope]) -> DeviceScopes | None:
-    """None if each scope is computed by itself. `ordered` has the scopes in the order of their rows."""
+    """Arrange the devices of a query for batches, or return None if each scope is computed by itself.
+
+    `ordered` has the scopes in the order of their rows.
+    """
     if not bound.query.by_device:
         return None
     if bound.classes is not None:

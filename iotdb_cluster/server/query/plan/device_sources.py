@@ -41,14 +41,17 @@ class ClassRows(NamedTuple):
 
 class DeviceBatch(NamedTuple):
     device_count: int
-    """So many of the offered devices were read. 0 if the first one is too long for a batch."""
+    """How many of the offered devices were read. 0 if the first one has too much data for a batch."""
     parts: Sequence[ClassRows]
     share: float = 0.0
     """How full the batch was, as a fraction."""
 
 
 class DeviceSource:
-    """Statistics answer the aggregates if they can. Otherwise everything is computed from the rows of a scan."""
+    """Reads the rows or the aggregates of a batch of devices.
+
+    Aggregates come from statistics if possible. Otherwise everything is computed from the rows of a scan.
+    """
 
     def __init__(self, finder: RouteFinder, bound: BoundQuery, scopes: DeviceScopes, calendar: Calendar | None) -> None:
         self._finder = finder
@@ -66,9 +69,9 @@ class DeviceSource:
             for number, scope in scopes.samples.items()
         )
         self._untested: dict[int, Predicate | None] = {}
-        """By class, the condition if its scan lets too many rows pass."""
+        """The condition that remains to be tested for each class, or None if its scan tests all of it."""
         self.scans: list[DeviceScan] = []
-        """Classes with the same condition share a scan of rows."""
+        """The scans that read rows. Classes with the same condition share a scan."""
         self._scan_of_class = np.zeros(max(scopes.samples) + 1, np.int64)
         if not self._has_partials:
             self._plan_scans()
@@ -78,7 +81,7 @@ class DeviceSource:
         return self._windows.count
 
     async def read(self, offered: slice) -> DeviceBatch:
-        """Read the first of the devices at some positions."""
+        """Read as many of the `offered` devices as fit into one batch, starting with the first."""
         devices, class_of = self._scopes.devices[offered], self._scopes.class_of[offered]
         if self._has_partials:
             results_by_class = await self._from_partials(devices, class_of)
@@ -120,7 +123,7 @@ class DeviceSource:
         return self._of_windows(columns, len(rows.ends))
 
     def _of_row_groups(self, scope: Scope, rows: RowsByDevice, grouping: Grouping) -> RowsByDevice:
-        """Sessions and other groups that follow from the rows."""
+        """Aggregate sessions and other groups whose borders depend on the rows."""
         control, kind = None, None
         if scope.control is not None and len(rows):
             control = Batch(rows.rows, scope.layout, rows.ends).column(scope.control)
@@ -134,7 +137,7 @@ class DeviceSource:
         return RowsByDevice(results, groups.starts.searchsorted(rows.ends))
 
     def _of_windows(self, results: Sequence[Column], device_count: int) -> RowsByDevice:
-        """`results` have all windows of one device after the other."""
+        """Build rows from result columns that have all windows of the first device, then of the second, and so on."""
         windows = self._windows
         starts = np.zeros(1, np.int64) if self._grouping is None else windows.starts
         lasts = np.tile(windows.lasts, device_count)
@@ -144,7 +147,10 @@ class DeviceSource:
     # ---- from partial aggregates
 
     async def _from_partials(self, devices: Values, class_of: Positions) -> list[ClassRows]:
-        """Without a condition on values, one scan serves all classes."""
+        """Compute the results of each class from partial aggregates.
+
+        Without a condition on values, one scan serves all classes.
+        """
         places_of = dict(equal_numbers(class_of))
         samples = self._scopes.samples
         members = {str(samples[number].device): devices[places].tolist() for number, places in places_of.items()}
@@ -163,7 +169,7 @@ class DeviceSource:
     async def _in_grid(
         self, scopes: tuple[Scope, ...], members: Mapping[str, Sequence[str]], condition: Predicate | None, grid: Grid
     ) -> list[Column]:
-        """A column for each aggregate of each scope."""
+        """Return a column for each aggregate of each scope, with its results in the windows of one grid."""
         joined = scopes[0] if len(scopes) == 1 else joined_scope(scopes)
         plan = joined.pushed_calls
         assert plan is not None, "each scope has one"
@@ -173,7 +179,10 @@ class DeviceSource:
 
 
 def _condition_of(scope: Scope, times: Predicate | None, calendar: Calendar | None) -> Predicate | None:
-    """A function such as `diff` also needs the rows outside of the windows."""
+    """Return the condition for scanning a scope, limited to the span of the windows if possible.
+
+    A function such as `diff` also needs the rows outside of the windows.
+    """
     condition = all_of(times, scope.pushed[0])
     if calendar is None or needs_all_rows(scope.where, *scope.aggregates):
         return condition
@@ -181,7 +190,10 @@ def _condition_of(scope: Scope, times: Predicate | None, calendar: Calendar | No
 
 
 def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> RowsByDevice:
-    """The rows that `filtered_rows` gives for each device. A shared scan also has rows for other classes."""
+    """Keep only the rows that `filtered_rows` would give for each device.
+
+    A shared scan also has rows that only other classes need.
+    """
     making_count = len(scope.series) if scope.aggregates or scope.scanned is None else scope.scanned
     is_kept = rows.rows.select(range(making_count)).has_value()
     rows = rows.where(is_kept if untested is None else is_kept & holds(untested, rows.rows))

@@ -15,7 +15,7 @@ _TEXT_MAX_LENGTH = 100
 
 
 def is_of_several_devices(choices: Sequence[Expression]) -> bool:
-    """True if the series that a path stands for belong to several devices, or to several groups of GROUP BY LEVEL."""
+    """Tell whether the series of a path belong to several devices, or to several groups of GROUP BY LEVEL."""
     if len(choices) < 2:
         return False
     first = _device_of(choices[0])
@@ -23,7 +23,7 @@ def is_of_several_devices(choices: Sequence[Expression]) -> bool:
 
 
 def warning_of_condition(path: Path, clause: str, query: Query, rules: Rules) -> str:
-    """`clause` is WHERE or HAVING."""
+    """Return the warning for a condition whose path stands for several devices. `clause` is WHERE or HAVING."""
     if query.levels and clause == "HAVING":
         members = "groups"
         remedy = "To test each group by itself, query it alone"

@@ -1,4 +1,8 @@
-"""EXPLAIN (extension): a row for each data group that a SELECT reads, with its node, its data and its sources."""
+"""Implements EXPLAIN, an extension that shows what a SELECT would read.
+
+The result has a row for each data group, with the node that is read, the amount of data, and the sources of the
+aggregates.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import astuple
@@ -34,20 +38,23 @@ COLUMNS = (
     ("rows in files", DataType.INT64),
     ("rows in memory", DataType.INT64),
 )
-"""`read at` is the data address of the member that is read."""
+"""The columns of EXPLAIN. `read at` is the data address of the member that is read."""
 
 VERBOSE_COLUMNS = (*COLUMNS, ("aggregates from", DataType.TEXT))
-"""A plain EXPLAIN keeps its columns, because programs may unpack its rows."""
+"""The columns of a verbose EXPLAIN. A plain EXPLAIN keeps its columns, because programs may unpack its rows."""
 
 _MOST_GRIDS = 16
-"""Months, and days in a time zone, are computed in runs of equal windows. Later runs repeat the first ones."""
+"""The maximum number of grids that EXPLAIN examines.
+
+Months, and days in a time zone, are computed in runs of equal windows, and later runs repeat the first ones.
+"""
 
 _Origin = tuple[GroupId, str, AggregateSource]
-"""The name of a function, and its source in a data group."""
+"""A data group, the name of a function, and the source of that function's results in the group."""
 
 
 async def explain(bound: BoundQuery, sources: Sources, *, is_verbose: bool) -> Answer:
-    """What a query would read: a row for each data group, sorted by header."""
+    """Describe what a query would read, with a row for each data group, sorted by group id."""
     calendar = AggregatePlanner(bound, sources).calendar
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
     reads: dict[GroupId, set[Read]] = {}
@@ -94,7 +101,10 @@ def _origins(bound: BoundQuery, sources: Sources, calendar: Calendar | None) -> 
 
 
 def _origins_text(group: GroupId, origins: Collection[_Origin], *, is_local: bool) -> str | None:
-    """For example "summaries: avg, count; points: increase". None without aggregates."""
+    """Describe the sources of a group's aggregates, such as "summaries: avg, count; points: increase".
+
+    Returns None if there are no aggregates.
+    """
     parts = []
     for source in AggregateSource:
         if names := sorted(name for in_group, name, used in origins if in_group == group and used is source):

@@ -28,10 +28,13 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.spans import Span
 
 _SCOPES_TOGETHER = 1_000
-"""So many devices are measured at once. Calls to other nodes take a limited number of series."""
+"""The number of scopes whose last points are found at once. Calls to other nodes take a limited number of series."""
 
 _MEASURED_STEPS = 2
-"""The shorter one counts, so that one point in the far future does not pass for the usual step."""
+"""The number of intervals between points that are measured.
+
+The shorter one is used, so that one point in the far future is not mistaken for the usual interval.
+"""
 
 
 class _LastPoint(NamedTuple):
@@ -40,7 +43,7 @@ class _LastPoint(NamedTuple):
 
 
 class LastRows:
-    """For the scopes of one query, which has the condition `times`."""
+    """Finds the last rows of the scopes of one query. `times` is the query's condition on time."""
 
     def __init__(self, sources: Sources, times: Predicate | None) -> None:
         self._sources = sources
@@ -48,7 +51,11 @@ class LastRows:
         self._newest: dict[Scope, list[_LastPoint]] = {}
 
     async def last_until(self, scope: Scope, scopes: Sequence[Scope], time: int) -> LastRow | None:
-        """The last row of one of the scopes up to a time. A scan needs the step only from its first call."""
+        """Return the last row of `scope` up to `time`, or None if there is none.
+
+        The interval between rows is measured only in the first call, which has no time limit, because a scan needs it
+        only then.
+        """
         if time < GREATEST_TIME:
             points = (await self._last_points([scope], time))[scope]
             return LastRow(max(point.time for point in points), 1) if points else None
@@ -65,14 +72,17 @@ class LastRows:
         return LastRow(newest.time, step // row_count)
 
     async def _last_points(self, scopes: Sequence[Scope], until: int) -> dict[Scope, list[_LastPoint]]:
-        """The last point of each series up to a time, by scope. Many scopes take about as long as one."""
+        """Return the last point of each series up to `until`, by scope. Many scopes take about as long as one."""
         firsts, lasts = zip(*map(self._bounds, scopes), strict=True)
         series = [each for scope in scopes for each in scope.series]
         points = iter(await self._last_of_each(series, min(firsts), min(until, max(lasts))))
         return {scope: list(filter(None, islice(points, len(scope.series)))) for scope in scopes}
 
     async def _step_before(self, point: _LastPoint, scope: Scope) -> int:
-        """The usual time between the points of one series. That costs far less than a range of the wrong length."""
+        """Measure the usual interval between the points of one series.
+
+        Measuring costs far less than reading a range of the wrong length.
+        """
         first, _ = self._bounds(scope)
         times = [point.time]
         while len(times) <= _MEASURED_STEPS and times[-1] > first:
@@ -83,7 +93,11 @@ class LastRows:
         return min((later - earlier for later, earlier in pairwise(times)), default=1)
 
     async def _last_of_each(self, series: Sequence[KnownSeries], first: int, last: int) -> list[_LastPoint | None]:
-        """Many series of numbers are searched like those of SELECT LAST. For strings, that would read the values."""
+        """Return the last point of each series from `first` to `last`, or None where there is none.
+
+        Many numeric series are searched like those of SELECT LAST. Strings are not, because that search would read
+        their values.
+        """
         distinct = {each.path: each for each in series}
         searched: dict[GroupId, list[KnownSeries]] = {}
         others: list[KnownSeries] = []

@@ -59,7 +59,7 @@ _LAST_PLACES = {"time": None, "timeseries": 0, "value": 1, "datatype": 2}
 """The columns by which ORDER BY can sort the rows of SELECT LAST. None is the time."""
 
 _MORE_ROWS = 32
-"""If the newest or oldest stored rows give too few rows of the answer, so many times more are read."""
+"""The factor by which more rows are read if the newest or oldest stored rows give too few result rows."""
 
 
 class QueryPlanner:
@@ -74,7 +74,10 @@ class QueryPlanner:
 
     @property
     def catalog(self) -> CatalogReader:
-        """For a caller that binds by itself. `answer` reads from the members that this reader has caught up."""
+        """Return the catalog reader, for a caller that binds the query by itself.
+
+        `answer` reads from the group members that this reader has caught up.
+        """
         return self._catalog
 
     async def bound(
@@ -86,11 +89,12 @@ class QueryPlanner:
         grants: frozenset[str] | None = None,
         needs_all_series: bool = False,
     ) -> BoundQuery:
-        """Find the series of the query and bind it to them. Without `may_read`, all series count.
+        """Find the series of the query and bind it to them.
 
-        `require` gets the series that will be read, and raises an error to refuse them. If these two restrict the user,
-        `grants` must have the paths at and below which they do not. Unless the caller `needs_all_series`, the scopes
-        may have only samples of many devices.
+        `may_read` filters the series, and without it all series count. `require` gets the series that will be read, and
+        raises an error to refuse them. If these two functions restrict the user, `grants` must have the paths at and
+        below which the user is not restricted. Unless `needs_all_series` is set, the scopes of a query about many
+        devices may have only sample devices.
         """
         binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
         by_classes = None
@@ -148,11 +152,11 @@ class QueryPlanner:
         return replace(bound, runs=map(permitted, in_batches(every))) if sources else bound
 
     async def explain(self, bound: BoundQuery, *, is_verbose: bool) -> Answer:
-        """What the query would read, and where."""
+        """Describe what the query would read, and on which nodes."""
         return await explain(bound, self._sources, is_verbose=is_verbose)
 
     def answer(self, bound: BoundQuery) -> Answer:
-        """Plan the query. Points are read when a client asks for pages."""
+        """Plan the query and return its result. No points are read until a client asks for pages."""
         query = bound.query
         if not bound.scopes:
             return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
@@ -165,7 +169,7 @@ class QueryPlanner:
 
 
 def _operation_of(bound: BoundQuery) -> str:
-    """The kind of a query, as clients are told."""
+    """Return the kind of a query, by the name that is reported to clients."""
     if bound.query.grouping is not None:
         return "GROUPBY"
     if bound.scopes[0].aggregates:
@@ -192,11 +196,11 @@ class _Plan:
         self._sources = sources
         self._aggregates = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
-        """How many of the first rows the answer needs. None means all, as FILL may."""
+        """How many of the first rows the result needs. None means all rows, which FILL may need."""
         self._last_rows = LastRows(sources, bound.times)
 
     def last_points(self) -> RowStream:
-        """SELECT LAST."""
+        """Return the rows of a SELECT LAST, after ORDER BY and LIMIT."""
         query = self._query
         stream = Computed((DataType.TEXT,) * 3, self._last_point_steps())
         keys: list[SortColumn] = []
@@ -220,7 +224,7 @@ class _Plan:
         return steps_of_few(sources, plan, condition, scope.rules, scope.aliases)
 
     def columns_apart(self) -> list[RowStream]:
-        """DISABLE ALIGN: an independent stream for each column."""
+        """Return an independent stream for each column, for DISABLE ALIGN."""
         self._sources.stream_count = len(self._bound.scopes)
         streams = []
         for column, scope in zip(self._bound.distinct, self._bound.scopes, strict=True):
@@ -229,7 +233,7 @@ class _Plan:
         return streams
 
     def rows(self) -> RowStream:
-        """The rows of all scopes, after FILL, ORDER BY and LIMIT."""
+        """Return the rows of all scopes, after FILL, ORDER BY and LIMIT."""
         scopes = self._bound.scopes
         shown = tuple([column.data_type for column in self._bound.distinct])
         types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
@@ -252,7 +256,10 @@ class _Plan:
         return self._sorted(Concat(types, streams), order.across_scopes)
 
     def _limit_chooses_windows(self, order: RowOrder) -> bool:
-        """Each window is a row, even without points. So LIMIT and OFFSET may choose them before any point is read."""
+        """Tell whether LIMIT and OFFSET can select windows before any point is read.
+
+        That is possible because each window is a row, even if it has no points.
+        """
         if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
             return False
         return not any(scope.needs_all_rows for scope in order.scopes)
@@ -267,7 +274,7 @@ class _Plan:
         return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates.calendar, order, types)
 
     def _needs_only_edge(self, order: RowOrder) -> bool:
-        """True if LIMIT takes the newest or oldest rows of all devices, and no other rows can change them."""
+        """Tell whether LIMIT takes the newest or oldest rows of all devices, and no other rows can change them."""
         if not self._needed_rows or not order.across_scopes or order.across_scopes[0].place is not None:
             return False
         return not any(
@@ -275,7 +282,10 @@ class _Plan:
         )
 
     async def _rows_at_edge(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> Rows:
-        """Compute the query for the time range of the newest or oldest stored rows, and for more if that is too few."""
+        """Compute the query for only the time range of the newest or oldest stored rows.
+
+        The range is widened if it gives too few rows.
+        """
         assert self._needed_rows, "there is a limit"
         batches, is_newest = self._batches(devices, order, types), order.across_scopes[0].descending
         count = self._needed_rows
@@ -294,7 +304,7 @@ class _Plan:
     # ---- scopes
 
     def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
-        """The rows of the scopes, one after the other. Each is filled alone, so it never gets a value of another."""
+        """Yield a stream of rows for each scope. Each scope is filled alone, so it never gets a value from another."""
         query, scopes = self._query, order.scopes
         if not scopes[0].aggregates:
             yield from map(partial(self._raw_rows, order, types), scopes)
@@ -304,20 +314,23 @@ class _Plan:
             yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
 
     def _alone(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
-        """All rows of a device that no batch can compute."""
+        """Return all rows of a device that no batch can compute."""
         if not scope.aggregates:
             return self._raw_rows(replace(order, scopes=[scope]), types, scope)
         return self._sorted_and_filled(scope, self._results(scope, self._aggregates.of_scope(scope), types), order)
 
     def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
-        """The rows of a scope without aggregates."""
+        """Return the rows of a scope that has no aggregates."""
         if order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
             return self._filled(scope, self._backwards(scope, order.scopes, types))
         limit = None if order.within_scope else self._needed_rows
         return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
 
     def _sorted_and_filled(self, scope: Scope, stream: RowStream, order: RowOrder) -> RowStream:
-        """Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after it."""
+        """Apply ORDER BY and FILL to the rows of a scope.
+
+        Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after the sort.
+        """
         fill = self._query.fill
         if fill is not None and fill.method is FillMethod.PREVIOUS:
             return self._filled(scope, self._sorted(stream, order.within_scope))
@@ -334,7 +347,7 @@ class _Plan:
         return fill_gaps(stream, self._query.fill, self._bound.filled_columns(scope), self._context)
 
     def _results(self, scope: Scope, stream: RowStream, types: DataTypes) -> RowStream:
-        """The outputs of a scope, from the results of its aggregates."""
+        """Compute the outputs of a scope from the results of its aggregates, after applying HAVING."""
         if scope.needs_all_rows:
             stream = materialize(stream, self._context)
         if scope.having is not None:
@@ -342,7 +355,7 @@ class _Plan:
         return self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
 
     def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
-        """The outputs of a scope without aggregates, in order of time. `span` further limits their times."""
+        """Return the outputs of a scope without aggregates, in order of time. `span` narrows their time range."""
         fill_at, times = self._query.fill_at, self._bound.times
         if fill_at is not None:
             row = partial(filled_row, scope.series, fill_at, self._sources)
@@ -356,7 +369,7 @@ class _Plan:
         return stream if limit is None or not scope.labels else Limit(stream, 0, limit)
 
     def _outputs(self, scope: Scope, stream: RowStream, types: DataTypes, *, is_sparse: bool = False) -> RowStream:
-        """With `is_sparse`, rows in which no output has a value are left out."""
+        """Compute the output columns of a scope. With `is_sparse`, rows in which no output has a value are left out."""
         if not is_sparse and scope.projection == list(range(len(stream.data_types))):
             return stream
         needed = range(len(scope.labels), len(scope.labels) + len(scope.outputs)) if is_sparse else None
@@ -365,7 +378,7 @@ class _Plan:
     # ---- ORDER BY TIME DESC
 
     def _can_read_backwards(self, scope: Scope) -> bool:
-        """True if plain rows are read backwards instead of being sorted.
+        """Tell whether the raw rows of a scope should be read backwards instead of being sorted.
 
         For several devices, that only saves time if a limit leaves the first rows, and if no condition on values makes
         many calls for each device necessary.
@@ -384,7 +397,7 @@ class _Plan:
 
 
 def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:
-    """The type of a sort key. If devices have different numbers, it is their common type."""
+    """Return the type of a sort key. If the devices have different numeric types, return their common type."""
     kinds = {kind_of(key, scope.kinds) for scope in scopes if (key := scope.keys[place]) is not None}
     types = {stored_as(kind) for kind in kinds if kind is not None}
     if (common := common_type(types)) is not None:

@@ -52,10 +52,11 @@ def _compares_time(term: Expression) -> bool:
 def push_down(
     condition: Expression, columns: Columns, rules: Rules, *, negated: bool = False
 ) -> tuple[Predicate | None, bool]:
-    """Translate a condition. Returns a condition that is true wherever the given one is, and whether both are equal.
+    """Translate a condition to a predicate that can be tested where the points are stored.
 
-    The first is None if no part can be translated. If they are not equal, the rows must be tested again with the given
-    condition. With `negated`, it is the translation of NOT in front of it.
+    Returns a predicate that is true wherever the condition is, and whether the two are equivalent. The predicate is
+    None if no part can be translated. If they are not equivalent, the rows must be tested again with the condition.
+    With `negated`, the negation of the condition is translated.
     """
     match condition:
         case Call(name, (Time(), Constant(int(time)))) if name in _OPERATORS and not isinstance(time, bool):
@@ -82,14 +83,17 @@ def push_down(
 
 
 def _decimal_time_test(name: str, time: float) -> Predicate | None:
-    """Compare the time with a decimal, which every quotient is. None if all times pass."""
+    """Build the test that compares the time with a floating-point number, such as the result of a division.
+
+    Returns None if all timestamps pass.
+    """
     if name in ("=", "!=") and not time.is_integer():
         return Never() if name == "=" else None
     return time_test(_OPERATORS[name], ceil(time) if name in ("<", ">=") else floor(time))
 
 
 def _simpler(condition: Expression) -> Expression | None:
-    """The same condition as comparisons that have their constant on the right."""
+    """Rewrite a condition as comparisons with the constant on the right, or return None if no rule applies."""
     match condition:
         case Path():
             return Call("=", (condition, Constant(True, "true")))
@@ -124,7 +128,7 @@ def _comparison(
 
 
 def _value(data_type: DataType, value: object) -> Value | None:
-    """A constant as a value of the series' type. None if the type cannot represent it exactly."""
+    """Convert a constant to a value of the series' type, or return None if that type cannot represent it exactly."""
     match data_type, value:
         case DataType.BOOLEAN, bool():
             return value

@@ -13,7 +13,10 @@ _OLDEST_FIRST = SortColumn(None)
 
 @dataclass(frozen=True, slots=True)
 class RowOrder:
-    """Each scope gives its rows in order of time, and the scopes follow each other. Sorts do the rest."""
+    """The order of a query's scopes, and the sorts that their rows need.
+
+    Each scope gives its rows in order of time, and the scopes follow each other. Sorts do the rest.
+    """
 
     scopes: Sequence[Scope]
     within_scope: list[SortColumn]
@@ -23,7 +26,7 @@ class RowOrder:
 
     @classmethod
     def of(cls, bound: BoundQuery, shown: int) -> "RowOrder":
-        """Rows have `shown` columns, and then one for each expression of ORDER BY."""
+        """Determine the order for a query. Its rows have `shown` columns, then one for each expression of ORDER BY."""
         query, scopes = bound.query, bound.scopes
         keys = _sort_columns(query, shown)
         within = [key for key in keys if not (query.by_device and key.place == _DEVICE_PLACE)]
@@ -40,7 +43,7 @@ class RowOrder:
 
 
 def _sort_columns(query: Query, shown: int) -> list[SortColumn]:
-    """The keys of ORDER BY."""
+    """Return the keys of ORDER BY as columns to sort by."""
     if not query.order:
         return [_OLDEST_FIRST] if query.tags and query.grouping else []
     keys: list[SortColumn] = []

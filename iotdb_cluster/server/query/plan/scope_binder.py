@@ -37,17 +37,26 @@ from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, spli
 from iotdb_cluster.types.schema import DataType
 
 MAX_MATCHES = 250_000
-"""The most matches between a statement's paths and series, including repeats. Binding so many takes a few seconds."""
+"""The maximum number of matches between a statement's paths and series, including repeats.
+
+Binding so many takes a few seconds.
+"""
 
 _MOST_COMBINATIONS = 1000
-"""GROUP BY LEVEL reads the rows once for each pair of series in a function such as `max_by(a, b)`."""
+"""The maximum number of series pairs in a function such as `max_by(a, b)`.
+
+GROUP BY LEVEL reads the rows once for each pair.
+"""
 
 Choices = Callable[[Path], Sequence[Expression]]
-"""Returns the series that a path stands for."""
+"""A function that returns the series that a path stands for."""
 
 
 class ScopeBinder:
-    """A path with wildcards can match several series. Then its expression becomes several ones, one for each."""
+    """Binds the expressions of a query to series, and builds scopes from them.
+
+    A path with wildcards can match several series. Its expression is then expanded into one expression for each series.
+    """
 
     def __init__(self, query: Query, catalog: Catalog, rules: Rules) -> None:
         self.query = query
@@ -55,7 +64,10 @@ class ScopeBinder:
         self.catalog = catalog
         self._known = {each.path: each for found in catalog.values() for each in found}
         self._made = 0
-        """The number of expressions that paths have become. Products such as `* + *` make more than they match."""
+        """The number of expressions that wildcards have expanded to.
+
+        Products such as `* + *` make more than they match.
+        """
         self.warnings: dict[str, None] = {}
         self.sort_keys = self._sort_keys()
         self.is_aggregated = any(has_aggregate(item.expression) for item in query.items)
@@ -67,8 +79,9 @@ class ScopeBinder:
     def scope(
         self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices | None
     ) -> Scope:
-        """A scope with these outputs. `compared` returns the series of a path in WHERE, `choices` those elsewhere.
+        """Build a scope with the given outputs.
 
+        `compared` returns the series of a path in WHERE, and `choices` returns the series of a path in other clauses.
         Without `compared`, the scope has no condition.
         """
         query, control = self.query, self.query.control
@@ -99,7 +112,10 @@ class ScopeBinder:
     # ---- paths
 
     def matches(self, path: str, *, needed: bool = False) -> list[KnownSeries]:
-        """The series that a path matches below the paths of FROM. If they are `needed`, the rules may demand some."""
+        """Return the series that a path matches below the paths of FROM.
+
+        If they are `needed` and the rules demand a match, a pattern without series is refused.
+        """
         found: list[KnownSeries] = []
         for pattern in patterns_below(path, self.query.prefixes):
             if needed and self.rules.needs_match and not self.catalog[pattern]:
@@ -108,15 +124,15 @@ class ScopeBinder:
         return found
 
     def series(self, path: Path) -> list[Expression]:
-        """The series that a path matches."""
+        """Return the series that a path matches, as expressions."""
         return [Path(series.path, self.shown(series, path.path)) for series in self.matches(path.path, needed=True)]
 
     def shown(self, series: KnownSeries, pattern: str) -> str:
-        """The path of a series in the names of columns."""
+        """Return the path of a series as it appears in column names."""
         return series.named_as(pattern) if self.rules.shows_aliases else series.path
 
     def levels(self, path: Path) -> list[Expression]:
-        """GROUP BY LEVEL: groups of series whose names are equal at the given levels."""
+        """Group the series of a path for GROUP BY LEVEL. The paths in a group are equal at the query's levels."""
         groups: dict[str, dict[str, None]] = {}
         last = nodes_of(path.path)[-1]
         for series in self.matches(path.path, needed=True):
@@ -129,7 +145,7 @@ class ScopeBinder:
     # ---- expressions
 
     def expanded(self, expression: Expression, choices: Choices) -> list[Expression]:
-        """The expressions that one expression with wildcards stands for."""
+        """Expand an expression with wildcards into the expressions that it stands for."""
         if isinstance(expression, Call) and expression.name == "count_time":
             found = self._times(expression, choices)
             self._check_alone(expression)
@@ -156,7 +172,7 @@ class ScopeBinder:
         return self._condition(self._with_times(condition, choices), noted)
 
     def warn_of_pairs(self) -> None:
-        """Note each selected aggregate that combines the series of different devices only because of wildcards."""
+        """Add a warning for each selected aggregate that combines series of different devices only due to wildcards."""
         parts = [part for item in self.query.items for part in parts_of(item.expression)]
         for call in [part for part in parts if isinstance(part, Call) and part.name in AGGREGATES]:
             paths = every_path(call)
@@ -169,7 +185,10 @@ class ScopeBinder:
                 self.warnings[warning_of_pairs(call, self.query, self.rules)] = None
 
     def _condition(self, condition: Expression, choices: Choices, *, negated: bool = False) -> Expression:
-        """A comparison must hold for all series that its paths match. A path without series is null."""
+        """Expand the wildcards in a condition.
+
+        A comparison must hold for all series that its paths match, and a path without series is null.
+        """
         match condition:
             case Call("not", (term,)):
                 return self._condition(term, choices, negated=not negated)
@@ -183,7 +202,7 @@ class ScopeBinder:
         return found[0] if len(found) == 1 else Call("and", tuple(found))
 
     def _only(self, expression: Expression, choices: Choices, clause: str) -> Expression | None:
-        """The one expression that `expression` stands for. None if a device lacks its series."""
+        """Return the single expression that `expression` expands to, or None if a device lacks its series."""
         found = self.expanded(expression, choices)
         if len(found) == 1 or (not found and self.query.by_device):
             return found[0] if found else None
@@ -208,7 +227,7 @@ class ScopeBinder:
         return expression if merged_in(expression) else next(iter(self._times(expression, choices)), NULL)
 
     def _times(self, call: Call, choices: Choices) -> list[Expression]:
-        """`count_time(*)` counts the different times of all series."""
+        """Bind `count_time(*)`, which counts the distinct timestamps of all series."""
         if call.arguments != (Path("*"),):
             raise ExpressionRefused("The parameter of count_time aggregation can only be '*'.")
         if self.query.levels or self.query.tags:
@@ -219,7 +238,7 @@ class ScopeBinder:
         return [replace(call, arguments=(MergedSeries(tuple(paths), "*"),))] if paths else []
 
     def _sort_keys(self) -> list[Expression]:
-        """The expressions of ORDER BY. A name without series can be the alias of a column."""
+        """Return the expressions of ORDER BY. A name that matches no series can be the alias of a column."""
         query = self.query
         named: dict[Expression, Expression] = {
             Path(node_of(item.alias)): item.expression for item in query.items if item.alias is not None
@@ -241,7 +260,7 @@ class ScopeBinder:
     # ---- types
 
     def _kinds_of(self, expressions: Iterable[Expression]) -> tuple[dict[Expression, SqlType], tuple[KnownSeries, ...]]:
-        """The types of all paths in some expressions, and their series."""
+        """Return the types of all paths in some expressions, and their series."""
         kinds: dict[Expression, SqlType] = {END_OF_GROUP: DataType.INT64}
         series: dict[str, KnownSeries] = {}
         known = self._known
@@ -258,7 +277,7 @@ class ScopeBinder:
         return kinds, tuple(series.values())
 
     def _typed(self, expression: Expression, kinds: dict[Expression, SqlType]) -> Expression:
-        """The expression with converted constants. Adds the types of its aggregates to `kinds`."""
+        """Return the expression with its constants converted, and add the types of its aggregates to `kinds`."""
         if not isinstance(expression, Call):
             return expression
         call = expression
@@ -272,27 +291,30 @@ class ScopeBinder:
 
 
 def _common_kind(kinds: Sequence[SqlType]) -> SqlType:
-    """The type of merged series. A function that only takes numbers must refuse them if any has another type."""
+    """Return the type of merged series.
+
+    If they have no common type, return a non-numeric one, so that a function that only takes numbers refuses them.
+    """
     common = common_type(kinds)
     return next(kind for kind in kinds if kind not in NUMBERS) if common is None else common
 
 
 def has_aggregate(expression: Expression | None) -> bool:
-    """True if the expression contains an aggregate function."""
+    """Tell whether the expression contains an aggregate function."""
     return isinstance(expression, Call) and (
         expression.name in AGGREGATES or any(map(has_aggregate, expression.arguments))
     )
 
 
 def _has_raw_data(expression: Expression) -> bool:
-    """True if the expression contains a series or the time outside of aggregate functions."""
+    """Tell whether the expression contains a series or the time outside of aggregate functions."""
     if isinstance(expression, Call):
         return expression.name not in AGGREGATES and any(map(_has_raw_data, expression.arguments))
     return not isinstance(expression, Constant) and expression != END_OF_GROUP
 
 
 def _aggregates(results: Sequence[Expression]) -> tuple[Call, ...]:
-    """The aggregate calls in some results. Raises 401 for series outside of such calls."""
+    """Return the distinct aggregate calls in some expressions. Raises 401 for series outside of such calls."""
     if any(map(_has_raw_data, results)):
         what = "result hybrid calculation" if all(map(has_aggregate, results)) else "hybrid query"
         raise ExpressionRefused(f"Raw data and aggregation {what} is not supported.")
@@ -310,7 +332,7 @@ def check_combinations(aggregates: Iterable[Call]) -> None:
 
 
 def _without_nulls(expression: Expression) -> Expression:
-    """Replace the parts of an expression that are null because a series is missing by constants."""
+    """Simplify an expression by turning the parts that are null because of a missing series into constants."""
     if not isinstance(expression, Call) or all(isinstance(each, Path) for each in expression.arguments):
         return expression
     name, arguments = expression.name, tuple([_without_nulls(each) for each in expression.arguments])
@@ -323,12 +345,12 @@ def _without_nulls(expression: Expression) -> Expression:
 
 
 def patterns_below(path: str, prefixes: Sequence[str]) -> list[str]:
-    """The patterns that a selected path stands for: the path below each path of FROM."""
+    """Return the patterns that a selected path stands for: the path below each path of FROM."""
     return [path] if is_full(path) else [series_path(prefix, path) for prefix in prefixes]
 
 
 def is_full(path: str) -> bool:
-    """True if a path begins with `root`, so that FROM does not matter."""
+    """Tell whether a path begins with `root`, so that FROM does not apply to it."""
     return path.startswith(ROOT + ".")
 
 

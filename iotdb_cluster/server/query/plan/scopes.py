@@ -45,7 +45,10 @@ from iotdb_cluster.types.paths import series_path, split_series
 Kinds = Mapping[Expression, SqlType]
 
 _MAX_PUSHED_DEPTH = MAX_DEPTH - 20
-"""Other nodes refuse deeper conditions. Limits of time and tests for NaN add some levels."""
+"""The maximum depth of a condition that is pushed down.
+
+Other nodes refuse conditions beyond `MAX_DEPTH`, and time limits and tests for NaN add some levels.
+"""
 
 
 @dataclass(frozen=True, eq=False)
@@ -68,33 +71,36 @@ class Scope:
     having: Expression | None = None
     keys: tuple[Expression | None, ...] = ()
     converted: frozenset[int] = frozenset()
-    """The places of the outputs whose column has a wider type, because other scopes have other numbers in it."""
+    """The positions of the outputs whose column has a wider type, because other scopes have other numeric types."""
     devices: tuple["Scope", ...] = ()
-    """For GROUP BY TAGS, if each device is read by itself. Each has the condition, and all aggregates in order."""
+    """The scopes of the single devices, if GROUP BY TAGS reads each device by itself.
+
+    Each of them has the condition, and all aggregates in order.
+    """
     aliases: frozenset[str] = frozenset()
-    """SELECT LAST shows a series under its alias if that is one of these names, which the query has written."""
+    """The names that the query has written. SELECT LAST shows a series under its alias if the alias is among them."""
 
     @cached_property
     def device(self) -> str | None:
-        """The device of ALIGN BY DEVICE. None unless the scope has series of it, and of no other one."""
+        """Return the device of an ALIGN BY DEVICE scope. None unless the scope has series of exactly that device."""
         devices = {split_series(series.path)[0] for series in self.series}
         return devices.pop() if tuple(map(self.rules.path_text, devices)) == self.labels else None
 
     @cached_property
     def columns(self) -> list[ColumnKey]:
-        """The series, as a page of a scan names them."""
+        """Return the column key of each series, by which the page of a scan names it."""
         return [(split_series(series.path)[1], series.data_type) for series in self.series]
 
     @cached_property
     def shape(self) -> Hashable:
-        """It is equal for the scopes of one query that differ only in their device."""
+        """Return a key that is equal for the scopes of one query that differ only in their device."""
         kinds = [series.schema.logical_type for series in self.series]
         expressions = (*self.outputs, *self.keys, self.where, self.control, self.having)
         relative = [part and with_paths(part, lambda path: split_series(path)[1]) for part in expressions]
         return *self.columns, *kinds, *relative
 
     def of_device(self, device: str, group: GroupId) -> "Scope":
-        """The scope of ALIGN BY DEVICE for another device with the same measurements."""
+        """Return a copy of this ALIGN BY DEVICE scope for another device with the same measurements."""
 
         def new_path(path: str) -> str:
             return series_path(device, split_series(path)[1])
@@ -118,7 +124,10 @@ class Scope:
 
     @cached_property
     def pushed(self) -> tuple[Predicate | None, Expression | None]:
-        """The part of WHERE that scans test. If that is not all, also the condition that rows must still fulfil."""
+        """Return the part of WHERE that scans can test, and the condition that rows must still meet afterwards.
+
+        The second item is None if scans test all of WHERE.
+        """
         if self.where is None or needs_all_rows(self.where) or depth_of(self.where) > _MAX_PUSHED_DEPTH:
             return None, self.where
         columns = {series.path: (place, series.data_type) for place, series in enumerate(self.series)}
@@ -127,18 +136,18 @@ class Scope:
 
     @cached_property
     def layout(self) -> Layout:
-        """The meaning of the rows of the series."""
+        """Return the layout of the raw rows, which have a column for each series."""
         return Layout([Path(series.path) for series in self.series], self.kinds, self.rules.nan_is_greatest)
 
     @cached_property
     def result_layout(self) -> Layout:
-        """The meaning of the rows from which the outputs are computed."""
+        """Return the layout of the rows from which the outputs are computed."""
         names: Sequence[Expression] = [*self.aggregates, END_OF_GROUP] if self.aggregates else self.layout.names
         return Layout(names, self.kinds, self.rules.nan_is_greatest)
 
     @cached_property
     def projection(self) -> list[Output]:
-        """The sources of the labels, the outputs and the keys."""
+        """Return the source of each column: first the labels, then the outputs and the sort keys."""
         places: dict[Expression | None, int] = {name: place for place, name in enumerate(self.result_layout.names)}
         labels = [label.encode("utf-8", "surrogateescape") for label in self.labels]
         # A key that is also an output is converted, too, so that rows are sorted by the numbers that they show.
@@ -151,7 +160,10 @@ class Scope:
 
     @cached_property
     def scanned(self) -> int | None:
-        """How many of the series make exactly the rows of the answer. None if some rows must be left out later."""
+        """Return n if the rows of the first n series are exactly the rows of the result.
+
+        Returns None if some rows must be left out later.
+        """
         if self.pushed[1] is not None or self.is_sparse:
             return None
         if self.rules.keeps_empty_rows:
@@ -161,25 +173,28 @@ class Scope:
 
     @cached_property
     def is_sparse(self) -> bool:
-        """True if a function gives fewer rows than it reads."""
+        """Tell whether an output or a sort key has a function that gives fewer rows than it reads."""
         parts = [part for each in (*self.outputs, *self.keys) if each for part in parts_of(each)]
         return any(isinstance(part, Call) and part.name in SPARSE for part in parts)
 
     @cached_property
     def needs_all_rows(self) -> bool:
-        """True if an output or a key has a function that needs other rows, such as the previous one."""
+        """Tell whether an output, a sort key or HAVING has a function that needs other rows, such as `diff`."""
         return needs_all_rows(*self.outputs, *self.keys, self.having)
 
     @cached_property
     def stored(self) -> AggregatePlan | None:
-        """The aggregates, if they can be computed where the points are stored, series by series."""
+        """Return the plan of the aggregates if they can be computed series by series where the points are stored."""
         plan = self.pushed_calls
         # A condition on values needs rows. One pass over them serves all series.
         return None if plan is None or (len(plan.wanted) > 1 and tested_positions(self.pushed[0])) else plan
 
     @cached_property
     def pushed_calls(self) -> AggregatePlan | None:
-        """The aggregates, if all of them follow from partial aggregates of plain series, and all of WHERE is pushed."""
+        """Return the plan of the aggregates if all of them follow from partial aggregates of plain series.
+
+        Returns None otherwise, or if a part of WHERE cannot be pushed down.
+        """
         if self.pushed[1] is not None or self.devices:
             return None
         places = {series.path: place for place, series in enumerate(self.series)}
@@ -198,7 +213,7 @@ class Scope:
 
     @cached_property
     def weighted(self) -> Mapping[int, WeightedCall]:
-        """The time-weighted aggregates, by their position among all aggregates."""
+        """Return the time-weighted aggregates, by their position among all aggregates."""
         calls = {place: call for place, call in enumerate(self.aggregates) if call.name in WEIGHTED}
         known = {series.path: series for series in self.series} if calls else {}
         return {
@@ -208,7 +223,7 @@ class Scope:
 
     @cached_property
     def unweighted(self) -> "Scope | None":
-        """The scope with only its other aggregates. None if it has none."""
+        """Return the scope without its time-weighted aggregates, or None if it has no others."""
         others = tuple([call for call in self.aggregates if call.name not in WEIGHTED])
         if len(others) == len(self.aggregates):
             return self
@@ -216,16 +231,16 @@ class Scope:
 
     @cached_property
     def last_series(self) -> LastSeries:
-        """The series, arranged for SELECT LAST."""
+        """Return the series of the scope, arranged for SELECT LAST."""
         return LastSeries.of(runs_of(self.series), self.rules, self.aliases)
 
 
 @value
 class BoundQuery:
-    """A query with its series. `columns` are the selected columns, which may repeat. Rows have each of `distinct` once.
+    """A query that is bound to its series.
 
-    The first columns hold the labels of the scopes. `times` is the part of WHERE that only limits the time: the scopes
-    have the rest.
+    `columns` are the selected columns, which may repeat. Rows have each column of `distinct` once. The first columns
+    hold the labels of the scopes. `times` is the part of WHERE that only limits the time, and the scopes have the rest.
     """
 
     query: Query
@@ -234,27 +249,27 @@ class BoundQuery:
     scopes: tuple[Scope, ...]
     times: Predicate | None = None
     runs: Iterable[Sequence[SeriesRun]] | None = None
-    """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
+    """All series of a SELECT LAST of very many series, in batches that can be iterated once. The scope has a sample."""
     classes: DeviceClasses | None = None
-    """For many devices: the scopes have only the samples of these classes."""
+    """The device classes of a query about many devices. If set, the scopes have only the samples of these classes."""
     warnings: tuple[str, ...] = ()
-    """Where the query most likely means something else than its user thinks."""
+    """Warnings about places where the query most likely means something other than its user thinks."""
     unmatched: tuple[tuple[str, str], ...] = ()
-    """Paths after FROM, each with a selected path, where one of the two matches no series at all."""
+    """The pairs of a FROM path and a selected path in which one of the two matches no series at all."""
 
     @property
     def series(self) -> list[KnownSeries]:
-        """All series that the query reads, without repeats."""
+        """Return all series that the query reads, without repeats."""
         return list({series.path: series for scope in self.scopes for series in scope.series}.values())
 
     def drops_empty_rows(self, scope: Scope) -> bool:
-        """True if the rows of a scope must be searched for those in which no output has a value."""
+        """Tell whether the rows of a scope must be filtered to drop those in which no output has a value."""
         if scope.aggregates:
             return not scope.rules.keeps_empty_rows and self.query.grouping is None
         return scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
 
     def filled_columns(self, scope: Scope) -> dict[int, OutputColumn]:
-        """The columns of a scope that FILL changes, by their place."""
+        """Return the columns of a scope that FILL changes, by their position."""
         # If paths need a match, a series that a device lacks is not one whose values are null.
         outputs = enumerate(scope.outputs, len(scope.labels))
         return {at: self.distinct[at] for at, output in outputs if output is not None or not scope.rules.needs_match}

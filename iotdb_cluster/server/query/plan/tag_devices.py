@@ -1,4 +1,6 @@
-"""Divides a group of GROUP BY TAGS into its devices, so that each is tested, and pairs its series, by itself.
+"""Divides a group of GROUP BY TAGS into its devices.
+
+Each device is then tested against the condition separately, and combines only its own series.
 
 A path such as `inlet.t` names a device below a *machine*, which is the part of the full path that FROM and wildcards
 have matched. The devices of one machine belong together. For a path such as `t` or `*.t`, each device is a machine.
@@ -19,12 +21,12 @@ _Nodes = tuple[str, ...]
 
 
 class _DevicePart(NamedTuple):
-    """The nodes before the measurement, as the query has them."""
+    """The device part of a path in a query: the nodes before the measurement, as they were written."""
 
     matching: _Nodes
     """The nodes up to the last wildcard. A full path has at least `root` here."""
     named: _Nodes
-    """The further nodes, which lead from a machine to its device."""
+    """The remaining nodes, which lead from a machine to its device."""
 
     @classmethod
     def of(cls, path: str) -> "_DevicePart":
@@ -45,15 +47,16 @@ class _DevicePart(NamedTuple):
 
 
 def needs_devices_apart(query: Query) -> bool:
-    """True if the query has a condition on values, or an aggregate of several paths."""
+    """Tell whether devices must be read separately: for a condition on values, or an aggregate of several paths."""
     return bool(paths_in(query.where)) or any(len(paths_in(item.expression)) > 1 for item in query.items)
 
 
 def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
-    """All calls for each device, with only the series of its machine. A call has none where one of them is missing.
+    """Return a copy of all calls for each device, restricted to the series of the device's machine.
 
-    A call such as `avg(outlet.t - inlet.t)` belongs to the devices of its first path. In `avg(*.t - hall.t)`, the paths
-    do not match the same machines, so each of these devices gets all series of the second one.
+    A call has no series for a device that lacks one of them. A call such as `avg(outlet.t - inlet.t)` belongs to the
+    devices of its first path. In `avg(*.t - hall.t)`, the paths do not match the same machines, so each of these
+    devices gets all series of the second path.
     """
     merged = dict.fromkeys(series for call in calls for series in merged_in(call))
     parts = {series: _DevicePart.of(series.name) for series in merged}
@@ -79,13 +82,14 @@ def calls_by_device(calls: Sequence[Call]) -> dict[str, list[Call]]:
 
 
 class ConditionSeries:
-    """The series that a path of WHERE stands for in each device: those of the nearest machine that it belongs to.
+    """Finds the series that a path of WHERE stands for in each device.
 
-    All devices share a path with several nodes if none of them belongs to one of its machines.
+    These are the series of the nearest machine that the device belongs to. A path with several nodes is shared by all
+    devices if no device belongs to one of the path's machines.
     """
 
     def __init__(self, series: Callable[[Path], Sequence[Expression]], selected: Mapping[str, set[str]]) -> None:
-        """`selected` has the devices of each selected path."""
+        """Create the finder. `selected` has the devices of each selected path."""
         self._series = series
         self._devices = {device for devices in selected.values() for device in devices}
         self._matched_by_from = {
@@ -104,14 +108,17 @@ class ConditionSeries:
         return [Path(each) for each in nearest]
 
     def _divided(self, path: Path) -> Mapping[_Nodes, Sequence[str]] | None:
-        """None for a shared path."""
+        """Return the series of a path by machine, or None if all devices share the path."""
         part = self._part_of(path.path)
         own = part.by_machine(each.path for each in self._series(path) if isinstance(each, Path))
         machines = (machine for device in self._devices for machine in self._machines_of(device, path))
         return own if len(nodes_of(path.path)) == 1 or any(machine in own for machine in machines) else None
 
     def _machines_of(self, device: str, path: Path) -> Iterator[_Nodes]:
-        """The nearest comes first. If a path could match the device itself, a parent cannot stand in for it."""
+        """Yield the machines that a device may belong to, the nearest first.
+
+        If the path could match the device itself, a parent cannot stand in for the device.
+        """
         part = self._part_of(path.path)
         nodes = tuple(nodes_of(device))
         yield nodes

@@ -1,4 +1,4 @@
-"""The clauses that go with time-weighted aggregates. The others are refused, each with its reason."""
+"""Checks which clauses can be combined with time-weighted aggregates. Each refusal explains its reason."""
 
 from collections.abc import Iterator
 
@@ -19,7 +19,7 @@ _NO_RANGE = (
 
 
 def calls_of(query: Query) -> list[Call]:
-    """The time-weighted aggregates of a query."""
+    """Return the calls of time-weighted aggregates in a query."""
     return weighted_calls(*[item.expression for item in query.items], query.having, *query.sort_expressions)
 
 
@@ -52,7 +52,7 @@ def check_clauses(query: Query) -> None:
 
 
 def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> QueryRange:
-    """The range that WHERE describes. Raises 401 if it is none."""
+    """Return the time range that WHERE describes. Raises 401 if the condition is not a single time range."""
     pushed, residual = scope.pushed
     if residual is not None:
         raise ExpressionRefused(_NO_RANGE)

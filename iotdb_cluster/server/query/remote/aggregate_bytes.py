@@ -1,4 +1,4 @@
-"""Partial aggregates of one series as bytes, for nodes up to 0.6.0. They contain only windows with points.
+"""Encodes the partial aggregates of one series, for nodes up to 0.6.0. Only windows with points are included.
 
 The columns are: numbers of the windows, numbers of points, first times, last times. Then follow those of sums, least,
 greatest, first and last values that the functions need. Each column is an i32 length and its bytes. Numbers are
@@ -16,7 +16,10 @@ from iotdb_cluster.storage.columns.values import Values
 from iotdb_cluster.types.schema import DataType
 
 MAX_CELLS = 131_072
-"""The most windows times series in one call. It keeps answers much smaller than a frame, except for TEXT values."""
+"""The maximum of windows times series in one call.
+
+It keeps responses much smaller than a frame, except for TEXT values.
+"""
 
 
 def encode_aggregates(aggregates: PartialAggregates) -> bytes:
@@ -28,7 +31,7 @@ def encode_aggregates(aggregates: PartialAggregates) -> bytes:
 
 
 def _columns(aggregates: PartialAggregates) -> Iterable[tuple[str, Values, DataType]]:
-    """The columns after the numbers of the windows: name, values of all windows, type."""
+    """Yield the columns that follow the window numbers, each as its name, the values of all windows, and its type."""
     yield "count", aggregates.count, DataType.INT64
     yield "min_time", aggregates.min_time, DataType.INT64
     yield "max_time", aggregates.max_time, DataType.INT64

@@ -27,7 +27,7 @@ Read = tuple[str, int, int]
 
 @dataclass(frozen=True, slots=True)
 class ReadRequest:
-    """The data group, the consistency level of the read, and the remaining time."""
+    """The fields of every read request: the data group, the consistency level, and the remaining time."""
 
     group: GroupId
     consistency: str
@@ -36,50 +36,53 @@ class ReadRequest:
 
 @dataclass(frozen=True, slots=True)
 class SeriesRequest(ReadRequest):
-    """Find the series that match patterns, in the given slots of the group."""
+    """A request to find the series that match some patterns, in the given slots of the group."""
 
     patterns: Sequence[str]
     slots: Sequence[Slot]
     listing: bytes | None = None
-    """With it, the patterns are databases in which this is listed (`query/remote/listing_bytes.py`)."""
+    """An encoded listing (`query/remote/listing_bytes.py`). If it is set, `patterns` are the databases to run it in."""
     slot_count: int = SLOT_COUNT
-    """How many slots the caller knows, and so which spread databases."""
+    """The number of slots that the caller knows, which shows which spread databases it knows."""
 
 
 @dataclass(frozen=True, slots=True)
 class SeriesAnswer:
-    """For each pattern, its series in the order of creation, or the rows of the listing."""
+    """The response to a `SeriesRequest`: each pattern's series in the order of creation, or the rows of the listing."""
 
     found: Sequence[bytes]
     schema_version: int | None = None
-    """Since format 5: the version of the group's schema, from before the search."""
+    """The version of the group's schema from before the search. It is sent since format 5."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScanRequest(ReadRequest):
-    """Read the first page of a scan. All its devices lie in one region of a database."""
+    """A request for the first page of a device scan. All its devices lie in one region of a database."""
 
     database: str
     scan: DeviceScan
     max_cells: int
     slots: Sequence[Slot]
     slot_count: int
-    """As in `SeriesRequest`."""
+    """The number of slots that the caller knows, as in `SeriesRequest`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ChangesRequest(ReadRequest):
-    """Read the changed times of a database that the group has yet to report. `slots` are those of its region."""
+    """A request for the changed time ranges of a database that the group has yet to report.
+
+    `slots` are the slots of the group's region of the database.
+    """
 
     database: str
     slots: Sequence[Slot]
     slot_count: int
-    """As in `SeriesRequest`."""
+    """The number of slots that the caller knows, as in `SeriesRequest`."""
 
 
 @dataclass(frozen=True, slots=True)
 class LastPointsRequest(ReadRequest):
-    """Find the last point of each series between two times, both included."""
+    """A request for the last point of each series from `first` to `last`, both inclusive."""
 
     series: SeriesTable
     first: int
@@ -88,7 +91,7 @@ class LastPointsRequest(ReadRequest):
 
 @value
 class WindowsOfSeries:
-    """Functions over the points of one series that fulfil a filter."""
+    """The functions to compute for one series, over the points that pass a filter."""
 
     path: str
     data_type: DataType
@@ -98,7 +101,10 @@ class WindowsOfSeries:
 
 @dataclass(frozen=True, slots=True)
 class WindowsRequest(ReadRequest):
-    """Partial results of functions for each window of some series. Without `windows`, one result over all points."""
+    """A request for partial aggregates of some series in each window.
+
+    Without `windows`, there is one result over all points.
+    """
 
     series: Sequence[WindowsOfSeries]
     windows: Windows | None
@@ -106,25 +112,25 @@ class WindowsRequest(ReadRequest):
 
 @dataclass(frozen=True, slots=True)
 class RowsRequest(ReadRequest):
-    """Read the rows at which a condition is true and at least one of the first `wanted` series has a value."""
+    """A request for the rows that meet a condition and have a value in at least one of the first `wanted` series."""
 
     series: Sequence[tuple[str, DataType]]
     wanted: int
     condition: Predicate | None
-    """Its columns are positions in `series`."""
+    """The condition on the rows. It refers to columns by their positions in `series`."""
     limit: int | None
     max_rows: int
-    """The size of the first page."""
+    """The maximum number of rows in the first page."""
     requester: NodeId
     query_id: int
-    """`end_query` closes all readers with this id."""
+    """The id of the query on the requesting node. `end_query` closes all readers with this id."""
     max_bytes: int | None = None
     """The memory that the query allots to each page, and to the readers."""
 
 
 @dataclass(frozen=True, slots=True)
 class RowsPage:
-    """Some rows, and the reader for the next ones. It is None on the last page."""
+    """A page of rows, and the id of the reader that has the next ones. `reader` is None on the last page."""
 
     reader: int | None
     rows: PackedRows
@@ -132,14 +138,14 @@ class RowsPage:
 
 @dataclass(frozen=True, slots=True)
 class ExtentRequest(ReadRequest):
-    """Measure how much data some reads would find."""
+    """A request to measure how much data some reads would find."""
 
     reads: Sequence[Read]
 
 
 @dataclass(frozen=True, slots=True)
 class ExtentAnswer:
-    """The amount of data."""
+    """The response to an `ExtentRequest`: the numbers of files and rows that the reads would find."""
 
     files: int
     rows_in_files: int
@@ -148,7 +154,7 @@ class ExtentAnswer:
 
 @dataclass(frozen=True, slots=True)
 class RunningQuery:
-    """An open query of a client, as SHOW QUERIES lists it. `started` is the time of day, as the time of a point."""
+    """An open query of a client, as SHOW QUERIES lists it. `started` is a timestamp in the cluster's precision."""
 
     id: str
     started: int
@@ -156,40 +162,46 @@ class RunningQuery:
     statement: str
     user: str | None = None
     address: str | None = None
-    """Before format 7, other nodes tell neither."""
+    """The address of the client. Before format 7, other nodes report neither the user nor the address."""
 
 
 class FragmentCalls(Protocol):
     """The calls to a member on another node. They change no data, so another member may be tried after a failure."""
 
     async def find_series(self, at: Node, request: SeriesRequest) -> SeriesAnswer:
-        """Raises `SlotMoving`."""
+        """Find the series that match the request's patterns, or run its listing. Raises `SlotMoving`."""
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
-        """Since format 5. Raises `SlotMoving`."""
+        """Return the first page of a device scan. Available since format 5. Raises `SlotMoving`."""
 
     async def changed_times(self, at: Node, request: ChangesRequest) -> DatabaseChanges | None:
-        """Since format 6. None if the group has nothing of the database. Raises `SlotMoving`."""
+        """Return the changes of a database, or None if the group has nothing of it.
+
+        Available since format 6. Raises `SlotMoving`.
+        """
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
-        """Since format 5. The points of the first series, as many as fit into a response. Raises `SlotMoving`."""
+        """Return the last points of as many of the first series as fit into a response.
+
+        Available since format 5. Raises `SlotMoving`.
+        """
 
     async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
-        """The amount of data, for EXPLAIN."""
+        """Return how much data some reads would find, for EXPLAIN."""
 
     async def open_rows(self, at: Node, request: RowsRequest) -> RowsPage:
-        """The first page of rows."""
+        """Open a reader on the member, and return its first page of rows."""
 
     async def next_rows(self, at: Node, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> RowsPage:
-        """The next page of rows."""
+        """Return the next page of rows from an open reader."""
 
     async def running_queries(
         self, at: Node, user: str, query_id: str, timeout_ms: int, *, kill: bool
     ) -> Sequence[RunningQuery]:
-        """The open queries of a node's clients. `OpenQueries.running` explains the arguments."""
+        """Return the open queries of a node's clients. `OpenQueries.running` explains the arguments."""
 
     async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
-        """Since format 5. The writes that a node has refused lately: those of one user, or all."""
+        """Return the writes of one user, or of all, that a node has recently refused. Available since format 5."""
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
-        """Close the readers of a query. No answer is awaited, because idle readers are closed anyway."""
+        """Close the readers of a query. This does not wait for a response, because idle readers are closed anyway."""

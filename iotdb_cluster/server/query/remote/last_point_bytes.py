@@ -1,4 +1,4 @@
-"""Tables of series and their last points, as they are sent to other nodes. Since format 5."""
+"""Encodes tables of series and their last points for other nodes. This encoding exists since format 5."""
 
 import numpy as np
 
@@ -13,11 +13,14 @@ from iotdb_cluster.storage.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.schema import DataType
 
 _SERIES_BYTES = 64
-"""The most bytes of a series in a response, apart from the content of a string."""
+"""The maximum size of one series in a response, apart from the content of a string."""
 
 
 def encode_series(series: SeriesTable) -> bytes:
-    """`str devices | i32 n | n x (str name | i32 type) | i32 m | m x position of device | m x position of key`.
+    """Encode a table of series.
+
+    The layout is
+    `str devices | i32 n | n x (str name | i32 type) | i32 m | m x position of device | m x position of key`.
 
     The devices are joined by line feeds. The positions are little-endian i32.
     """
@@ -43,7 +46,7 @@ def decode_series(data: bytes) -> SeriesTable:
 
 
 def encode_last_points(points: LastPoints, max_bytes: int) -> bytes:
-    """The points of the first series, as many as fit but at least one.
+    """Encode the last points of as many of the first series as fit into `max_bytes`, but at least one.
 
     They form a page of devices in which each series stands for a device with no row or one. Each type has a column.
     """
@@ -57,7 +60,7 @@ def encode_last_points(points: LastPoints, max_bytes: int) -> bytes:
 
 
 def decode_last_points(data: bytes, series: SeriesTable) -> LastPoints:
-    """The points of the first of these series."""
+    """Decode the last points in a response, which may cover only the first few of `series`."""
     page = decode_page(data)
     if len(page.counts) > len(series) or page.counts.max() > 1:
         raise MalformedInput(f"last points: more than one for each of {len(series)} series")

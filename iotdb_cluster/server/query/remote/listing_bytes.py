@@ -1,4 +1,4 @@
-"""Listings of the schema and their rows, as they are sent to other nodes. Since format 4."""
+"""Encodes listings of the schema and their rows for other nodes. This encoding exists since format 4."""
 
 from collections.abc import Iterable, Sequence
 
@@ -16,7 +16,9 @@ _GREATEST_NUMBER = 1 << 62
 
 
 def encode_listing(listing: Listing) -> bytes:
-    """`str pattern | 5 x i64`: matches below, kind, in creation order, summed level, limit. -1 is none.
+    """Encode a listing as `str pattern | 5 x i64`.
+
+    The numbers are `matches_below`, `kind`, `in_creation_order`, `summed_level` and `limit`, with -1 for None.
 
     Since format 5, a byte 1 may follow. It asks for runs.
     """
@@ -42,7 +44,9 @@ def decode_listing(data: bytes) -> Listing:
 
 
 def encode_rows(rows: Iterable[Listed]) -> bytes:
-    """`i32 count`, then for each row `i32 kind | str path | i64 matches`, or `i32 -1 | schema`, or a run.
+    """Encode the rows of a listing.
+
+    The layout is `i32 count`, then for each row `i32 kind | str path | i64 matches`, or `i32 -1 | schema`, or a run.
 
     A run is `i32 -2 | str device | i32 number`. Numbers count from 0, and the first use of each is followed by the
     measurements, as schemas whose paths are only names.

@@ -1,4 +1,16 @@
-"""Answers a scan of devices that has an aggregation (docs/internals/reads.md, "Aggregates of a scan")."""
+"""Computes the pages of a device scan with an aggregation (docs/internals/reads.md, "Aggregates of a scan").
+
+The request divides its devices into *groups* and its time range into windows. One group in one window is a *bin*, and a
+page has a row of partial aggregates for each bin that contains data. The whole result may be far too large for one
+response, and may take too long to compute. So a page covers only the first devices, or only the first windows, and
+tells the caller where to resume.
+
+Each page uses the cheapest source that gives a correct result. A search from the *ends* of the range finds first and
+last values. *Summaries*, which are precomputed hourly aggregates, cover long ranges. Otherwise the page is computed
+from the *parts* of the data files, each of which has the rows of one device in one row group. The measurements of a
+device may be stored in separate files, called *bands*. Bands without a wanted measurement are read only to learn
+whether a window has any row.
+"""
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -50,22 +62,28 @@ from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 READ_PER_PAGE_CELL = 256
-"""A page ends with the device at which it has read so many times its own limit of cells. That takes some seconds."""
+"""The limit on the cells that are read for one page, as a multiple of the page's own cell limit.
+
+A page ends with the device at which it reaches this limit, which takes some seconds.
+"""
 
 _MOST_WINDOWS = 1 << 48
-"""With more, the number of a bin could overflow."""
+"""The maximum number of windows in a page. With more, the number of a bin could overflow."""
 
 _EMPTY_BINS_PER_ROW = 4
-"""With more bins than this for each row, it is faster to find the filled ones first."""
+"""The number of bins per row above which it is faster to find the filled bins first."""
 
 _LEAST_SUMMARY_HOURS = 256
-"""A page from summaries takes only so many groups that it has room for these hours. It unpacks whole summaries."""
+"""The minimum number of hours that a page from summaries should cover.
+
+The page takes only so many groups that these hours fit, because it unpacks whole summaries.
+"""
 
 _Tables = Mapping[ColumnKey, GroupTable]
 
 
 def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: PageLimits) -> DevicePage:
-    """The partial aggregates of the first devices of a scan."""
+    """Return a page with the partial aggregates of the first devices of a scan."""
     names = frozenset(each.series[0] for each in aggregation.partials if each.series is not None)
     scan = replace(scanner.scan, measurements=names)
     with replace(scanner, scan=scan).opened() as pages:
@@ -100,7 +118,7 @@ class _PageAggregator:
         self._group_starts = np.flatnonzero(is_first)
         """The position in the request of the first device of each group."""
         self._group_of: Positions = (is_first.cumsum() - 1)[pages.in_request]
-        """For each device of the reader. The groups are numbered without gaps."""
+        """The group of each device of the reader. The groups are numbered without gaps."""
         readable = {ROW, *pages.columns.row_rule.keys}
         self._partials = [each for each in aggregation.partials if (each.series or ROW) in readable]
         self._functions: dict[ColumnKey, set[PartialFunction]] = {ROW: set()}
@@ -131,12 +149,12 @@ class _PageAggregator:
         return cheapest_source(self._functions, width, origin, hour, tests_values=self._filter is not None)
 
     def _tables(self, functions: ColumnFunctions, bins: Bins, limits: PageLimits) -> dict[ColumnKey, GroupTable]:
-        """Empty tables. They raise `TextsTooLong` as soon as their strings exceed the page."""
+        """Create an empty table for each column. The tables raise `TextsTooLong` once their strings exceed the page."""
         strings = PageStrings(limits, len(bins), len(bins) * self._row_cells)
         return {key: GroupTable(key, wanted, bins, count_strings=strings.count) for key, wanted in functions.items()}
 
     def _devices_in(self, group_count: int) -> int:
-        """The number of devices in the first groups."""
+        """Return the number of devices in the first `group_count` groups."""
         return int(np.append(self._group_starts, len(self._scan.devices))[group_count])
 
     def _parts(self, batch: FileBatch, places: Positions | None = None) -> Positions:
@@ -144,7 +162,7 @@ class _PageAggregator:
         return parts if self._filter is None else self._filter.candidates(self._reader, parts)
 
     def _page_of_batch(self, limits: PageLimits, most_bins: int) -> DevicePage:
-        """Aggregate the first batch of the range. The caller asks for the later ones."""
+        """Aggregate the first batch of files in the range. The caller asks for the later batches."""
         for batch in self._reader.walk(self._scan.first, self._scan.last, self._reader.rows_of):
             own, others = self._split_bands(batch)
             parts = self._parts(own)
@@ -189,13 +207,13 @@ class _PageAggregator:
         return sorted(self._pages.columns.used_measurements())
 
     def _split_bands(self, batch: FileBatch) -> tuple[FileBatch, FileBatch]:
-        """The files that the functions need, and those that can only show that a window has a row."""
+        """Split a batch into the files that the functions need, and those that only show whether a window has a row."""
         if self._functions[ROW]:
             return batch, batch._replace(files=())
         return split_bands(batch, self._reader.devices, self._measurements)
 
     def _grid_for_all(self, parts: Positions, others: FileBatch, limits: PageLimits, most_bins: int) -> Grid | None:
-        """The windows in which some parts or other bands may have rows. None if that is too much for one page."""
+        """Return the windows in which `parts` or the other bands may have rows, or None if they exceed one page."""
         most_windows = most_bins // len(self._group_starts)
         cells = int((parts[:, END] - parts[:, BEGIN]).sum()) * self._read_columns
         if not most_windows or cells > READ_PER_PAGE_CELL * limits.cells:
@@ -231,9 +249,10 @@ class _PageAggregator:
         return self._page_of(sources, bins, _Extent(self._devices_in(bins.group_count), Grid(1)))
 
     def _search_edge(self, of_end: AbstractSet[PartialFunction], bins: Bins, last: int, limits: PageLimits) -> _Tables:
-        """Compute some functions of one end of the times up to `last`.
+        """Compute the functions that need only the oldest or the newest end of the range up to `last`.
 
-        It reads from that end on, until each group has a row, and a point of each wanted column that its devices have.
+        The search reads from that end until each group has a row, and a point in each wanted column that its devices
+        have.
         """
         functions = {key: wanted & of_end for key, wanted in self._functions.items() if wanted & of_end or key == ROW}
         tables = self._tables(functions, bins, limits)
@@ -259,7 +278,10 @@ class _PageAggregator:
         return tables
 
     def _series_of(self, lacking: Mapping[ColumnKey, Mask]) -> SeriesTable:
-        """The series that decide the results of some columns and devices. A condition needs whole rows."""
+        """Return the series to read for the columns and devices that still lack a result.
+
+        A condition needs whole rows.
+        """
         if self._filter is not None:
             return self._reader.rows_of(np.flatnonzero(reduce(or_, lacking.values())))
         key_of, device_of = np.array(list(lacking.values())).nonzero()
@@ -268,10 +290,10 @@ class _PageAggregator:
     # ---- from summaries
 
     def _page_of_summaries(self, limits: PageLimits, most_bins: int) -> DevicePage | None:
-        """A page that begins with the range, and goes on as long as summaries answer for most times.
+        """Compute a page from the start of the range, for as long as summaries cover most of the time.
 
-        None if they cannot help, if they lack the digits for an exact sum, or if the page would lie within a long gap.
-        A damaged summary is left out.
+        Returns None if summaries cannot help, if they lack the digits for an exact sum, or if the page would lie within
+        a long gap. A damaged summary is left out.
         """
         while True:
             with suppress(SummaryUnusable):
@@ -318,7 +340,7 @@ class _PageAggregator:
         return any(file.max_time <= last for file in self._reader.timeline.files.between(first, last))
 
     def _summarized_extent(self, first: int, most_bins: int) -> tuple[int, Grid, int]:
-        """The number of groups of a page, its windows, and its last time."""
+        """Return the number of groups, the windows, and the last timestamp of a page from summaries."""
         width = self._aggregation.width
         if not width:
             return min(len(self._group_starts), most_bins), Grid(1), self._scan.last
@@ -331,7 +353,11 @@ class _PageAggregator:
     # ---- what fits into a page
 
     def _first_extent(self, parts: Positions, most_bins: int, most_read: int) -> tuple[Positions, _Extent]:
-        """Whole groups, as many as fit. If not even the first one does, its first windows."""
+        """Choose what the page covers, and return the parts within that extent along with the extent.
+
+        The page takes as many whole groups as fit. If not even the first group fits, it takes the first windows of that
+        group.
+        """
         devices = self._pages.in_request[parts[:, DEVICE]]
         rows = np.bincount(devices, parts[:, END] - parts[:, BEGIN], len(self._scan.devices))
         device_count = min(len(rows), 1 + int((rows.cumsum() * self._read_columns).searchsorted(most_read)))
@@ -354,7 +380,10 @@ class _PageAggregator:
         return between(parts, LEAST_TIME, last), _Extent(device_count, grid, resume)
 
     def _most_bins_of_groups(self, parts: Positions, rows_of_devices: Values) -> Values:
-        """For each group, a limit for its bins with rows. As floats, because the windows may exceed 64 bits."""
+        """Return an upper bound for the number of filled bins of each group.
+
+        The bounds are floats, because the number of windows may exceed 64 bits.
+        """
         rows: Values = np.add.reduceat(rows_of_devices, self._group_starts)
         width = self._aggregation.width
         if not width:
@@ -369,7 +398,7 @@ class _PageAggregator:
         return np.where(windows < rows, windows, rows)
 
     def _windows_from(self, first: int, last: int, most_windows: int) -> tuple[Grid, int]:
-        """The first windows for a range of times, and the last time that they cover."""
+        """Return the first windows of a time range, at most `most_windows`, and the last timestamp that they cover."""
         width = self._aggregation.width
         start = first - (first - self._aggregation.origin) % width
         if start < LEAST_TIME:
@@ -380,7 +409,7 @@ class _PageAggregator:
         return Grid(count, Windows(start, end, width, width)), end
 
     def _first_time(self, parts: Positions) -> int | None:
-        """The time of the first stored row, so that the next page skips a gap at once."""
+        """Return the timestamp of the first stored row in `parts`, so that the next page can skip a gap at once."""
         parts = self._reader.with_exact_rows(parts, self._pages.check)
         is_whole = parts[:, WHOLE] == 1
         times = [parts[is_whole, FIRST]]
@@ -408,7 +437,7 @@ class _PageAggregator:
         aggregator.fill(tables, grid)
 
     def _rows_of(self, page: DevicePage) -> DeviceRows:
-        """The rows of a page with its devices sorted, as a reader needs them."""
+        """Return the rows of a page with its devices sorted, as a reader needs them."""
         devices = self._pages.in_request
         devices = devices[devices < len(page.counts)]
         devices = devices[page.counts[devices] > 0]
@@ -419,7 +448,10 @@ class _PageAggregator:
         return DeviceRows(names, counts.cumsum(dtype=ENDS), page.times[rows], columns)
 
     def _page_of(self, sources: Sequence[_Tables], bins: Bins, extent: _Extent) -> DevicePage:
-        """The first device of each group gets its rows. Each function has a table in one of the sources."""
+        """Build the page from filled tables.
+
+        The rows of a group are assigned to its first device. Each function has a table in one of the `sources`.
+        """
         (places,) = sources[0][ROW].count.nonzero()
         groups, numbers = bins.groups_and_windows(places)
         counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
