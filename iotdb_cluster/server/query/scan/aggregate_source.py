@@ -18,17 +18,20 @@ OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
 END_VALUES = frozenset({PartialFunction.FIRST, PartialFunction.LAST})
 
 _LEAST_UNALIGNED_HOURS = 8
-"""Each border within an hour needs the files of that hour. With shorter windows, that would be most files."""
+"""The minimum length in hours of windows that use summaries without being aligned to whole hours.
+
+Each border within an hour needs the files of that hour. With shorter windows, that would be most files.
+"""
 
 ColumnFunctions = Mapping[ColumnKey, AbstractSet[PartialFunction]]
 
 
 class AggregateSource(StrEnum):
-    """What is read for an aggregate, cheapest first. EXPLAIN shows these words."""
+    """The kinds of data that an aggregate can be computed from, cheapest first. EXPLAIN shows these words."""
 
     ENDS = "ends of the range"
     SUMMARIES = "summaries"
-    """The data files answer for the times that no summary serves."""
+    """Summaries are read, and data files only for the time ranges that no summary covers."""
     STATISTICS = "statistics and points"
     """Each data file is opened. Its points are decoded where its statistics do not fit into one window."""
     POINTS = "points"
@@ -37,7 +40,7 @@ class AggregateSource(StrEnum):
 def cheapest_source(
     functions: ColumnFunctions, width: int, origin: int, summary_hour: int | None, *, tests_values: bool
 ) -> AggregateSource:
-    """The source for the functions of a scan. `width` and `origin` are those of an `Aggregation`.
+    """Choose the cheapest source for the functions of a scan. `width` and `origin` are those of an `Aggregation`.
 
     `summary_hour` is the length of an hour in the summaries, or None if the range has none to use.
     """
@@ -53,10 +56,13 @@ def cheapest_source(
 
 
 def without_end_values(functions: ColumnFunctions) -> ColumnFunctions:
-    """Summaries lack first and last values. Without windows, a search from each end finds them."""
+    """Return the functions without FIRST and LAST, which summaries lack.
+
+    In a query without windows, a search from each end finds these values.
+    """
     return {key: wanted - END_VALUES for key, wanted in functions.items()}
 
 
 def _windows_suit_hours(width: int, origin: int, hour: int) -> bool:
-    """True if most hours lie within one window. A `width` of 0 stands for one window with all times."""
+    """Tell whether most hours lie within one window. A `width` of 0 stands for one window over all time."""
     return not width or not (width % hour or origin % hour) or width >= _LEAST_UNALIGNED_HOURS * hour

@@ -28,7 +28,7 @@ Found = dict[str, dict[GroupId, Sequence[KnownSeries]]]
 """The matches of each pattern, by data group."""
 
 _NEWER_WILDCARD = re.compile(r"\*[^.]|[^.]\*")
-"""Finds `**` and `a*`, which stores do not know."""
+"""Matches the wildcards `**` and `a*`, which stores do not support."""
 
 
 class _GroupMatches(NamedTuple):
@@ -42,7 +42,7 @@ class _ExactMatches(NamedTuple):
 
 
 class MatchCache:
-    """The last matches of patterns. A repeated statement gets the same objects, which are quickly compared."""
+    """A cache of the latest matches of patterns. A repeated statement gets the same objects, which compare quickly."""
 
     def __init__(self) -> None:
         self._of_groups = BoundedCache[tuple[str, GroupId], _GroupMatches](4 * BOUND_MATCHES)
@@ -50,11 +50,11 @@ class MatchCache:
         self._wide = BoundedCache[str, str](BOUND_MATCHES)
 
     def wide(self, pattern: str) -> str:
-        """A pattern that stores know, and that matches at least the same paths."""
+        """Return a pattern that stores support, and that matches at least the same paths as `pattern`."""
         return self._wide.get(pattern) or self._wide.put(pattern, Pattern.of_statement(pattern).wide)
 
     def in_group(self, pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> Sequence[KnownSeries]:
-        """The matches of a pattern in a data group."""
+        """Return a pattern's matches in a data group as `KnownSeries`, from the cache if `schemas` are unchanged."""
         known = self._of_groups.get((pattern, group))
         if known is None or known.schemas != schemas:
             known = _GroupMatches(schemas, tuple([KnownSeries(schema, group) for schema in schemas]))
@@ -63,7 +63,7 @@ class MatchCache:
         return known.series
 
     def exact(self, pattern: str, candidates: Sequence[KnownSeries], rules: Rules) -> Sequence[KnownSeries]:
-        """The series that a pattern matches, among those of its wider form."""
+        """Return the series that a pattern matches, among the `candidates` that its wider form has matched."""
         known = self._exact.get((pattern, rules))
         if known is None or known.candidates != candidates:
             known = _ExactMatches(candidates, _matched(pattern, candidates, rules))
@@ -81,15 +81,15 @@ class CatalogReader:
         self._cache = node.caches.of(MatchCache)
         self.finder = RouteFinder(node, context)
         self.members = self.finder.members
-        """Read the found series from these members."""
+        """The local group members from which the found series should be read."""
         self.listings = ListingReader(self.finder)
 
     async def sync_meta(self) -> MetaState:
-        """The meta group's state, as fresh as the query's consistency level demands."""
+        """Return the meta group's state, as fresh as the query's consistency level demands."""
         return await self.finder.sync_meta()
 
     async def find(self, patterns: Iterable[str], narrow: frozenset[str] = frozenset()) -> Catalog:
-        """The series of each pattern, sorted by database, by device if that is spread, then by creation.
+        """Return the series of each pattern, sorted by database, then by device if it is spread, then by creation.
 
         If a device has no series of a name, its series with this alias is found. Raises 401 for an invalid pattern.
         A `narrow` pattern needs only the group of the device before its last node, and may lack other devices.
@@ -98,7 +98,7 @@ class CatalogReader:
         return await self.finder.retry_while_moving(partial(self._find, lookup))
 
     async def matching(self, patterns: Sequence[str], rules: Rules) -> Catalog:
-        """The series that match patterns with any wildcards, in the order of the rules."""
+        """Return the series that match patterns with any wildcards, in the order that the dialect's `rules` demand."""
         wide = {
             pattern: self._cache.wide(pattern)
             for pattern in patterns
@@ -120,13 +120,14 @@ class CatalogReader:
         return {pattern: found[pattern] for pattern in patterns}
 
     async def named(self, patterns: Sequence[str]) -> Catalog:
-        """The series that match patterns exactly, as in the current dialect."""
+        """Return the series that match patterns exactly, as in the current dialect."""
         return await self.matching(patterns, CURRENT)
 
     async def spread_series(self, paths: Iterable[str]) -> Catalog:
-        """Those of the paths that are series of spread databases, each with itself as its only match.
+        """Return the paths that are series of spread databases, each with itself as its only match.
 
-        There, the path of a series means only that series. To look for devices below it would need all groups.
+        In a spread database, the path of a series means only that series. Looking for devices below it would need all
+        data groups.
         """
         if not self._node.cluster.state.slot_map.spread:
             return {}
@@ -165,7 +166,10 @@ class CatalogReader:
         return {path: _ordered(routes, path, found[path]) if path in found else () for path in lookup.patterns}
 
     async def _ask(self, routes: Routes) -> Found:
-        """The series of the patterns that have some. A group's series count only if it owns their slot."""
+        """Ask the data groups for series, and return the patterns that have matches.
+
+        A group's series count only if the group owns their slot.
+        """
         found: Found = {}
 
         def add(pattern: str, group: GroupId, schemas: Sequence[TimeseriesSchema]) -> None:
@@ -193,7 +197,7 @@ class CatalogReader:
 
 
 def _ordered(routes: Routes, pattern: str, groups: Mapping[GroupId, Sequence[KnownSeries]]) -> Sequence[KnownSeries]:
-    """The matches of a pattern in all data groups, in the order of `find`."""
+    """Join the matches of a pattern from all data groups, in the order that `find` promises."""
     if len(groups) == 1 and pattern not in routes.unsorted:
         (found,) = groups.values()
         return found
@@ -210,7 +214,7 @@ def _ordered(routes: Routes, pattern: str, groups: Mapping[GroupId, Sequence[Kno
 
 
 def _has_wildcard(pattern: str) -> bool:
-    """Between backticks, `*` is part of a name."""
+    """Tell whether a pattern has a wildcard. Between backticks, `*` is part of a name."""
     return any(WILDCARD in node and not node.startswith("`") for node in nodes_of(pattern))
 
 

@@ -19,32 +19,36 @@ from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, path_above
 
 _CACHED_ENTRIES = 1 << 20
-"""Devices times patterns. Each takes about 20 bytes, because the names belong to the schema."""
+"""The capacity of the class cache, in devices times patterns.
+
+Each entry takes only about 20 bytes, because the names belong to the schema.
+"""
 _CACHED_STATEMENTS = 64
 _ENTRIES_PER_MEASUREMENT = 10
 
 
 class ClassCriteria(NamedTuple):
-    """All of a statement on which its classes depend."""
+    """The parts of a statement that determine its device classes."""
 
     patterns: tuple[str, ...]
-    """Those of the selected items come first, in the order of FROM."""
+    """The patterns of the statement. Those of the selected items come first, in the order of FROM."""
     rules: Rules
     levels: tuple[int, ...] = ()
     tags: tuple[str, ...] = ()
     is_descending: bool = False
-    """ORDER BY DEVICE DESC, which also changes the order of the columns."""
+    """True for ORDER BY DEVICE DESC, which also changes the order of the columns."""
     grants: frozenset[str] | None = None
     """The paths at and below which the user may read. None stands for all."""
     ignores_series: bool = False
-    """SHOW DEVICES treats devices alike, whatever series they have."""
+    """True for SHOW DEVICES, which treats devices alike whatever series they have."""
 
 
 class DeviceClasses:
-    """The devices of a class have the same matching series, grants, and values at the merged levels or tags.
+    """The devices of a statement, divided into classes that the statement treats alike.
 
-    So a statement that is bound to one *sample* of each class has the columns and the refusals that it would have with
-    all devices. Queries in several threads may share this object.
+    The devices of a class have the same matching series, the same grants, and the same values at the merged levels or
+    tags. So a statement that is bound to one *sample* device of each class has the same columns and errors that it
+    would have with all devices. Queries in several threads may share this object.
     """
 
     def __init__(self, criteria: ClassCriteria, matches: Mapping[str, DeviceMatches], tag_keys: TagKeys) -> None:
@@ -53,10 +57,10 @@ class DeviceClasses:
         if not rules.in_creation_order:
             devices.sort(reverse=criteria.is_descending)
         self.devices: Sequence[str] = tuple(devices)
-        """In the order of ALIGN BY DEVICE."""
+        """All devices, in the order of ALIGN BY DEVICE."""
         self.series_count = sum(each.series_count for each in matches.values())
         self.identity = object()
-        """A key for caches that must not keep all this alive."""
+        """A key for caches that must not keep this whole object alive."""
         self._rules = rules
         readable = [] if criteria.grants is None else list(map(ReadGrants(criteria.grants).of_device, devices))
         self.is_all_readable = readable.count(None) == len(readable)
@@ -77,7 +81,11 @@ class DeviceClasses:
             self._add_first_matches()
 
     def _add_first_matches(self) -> None:
-        """Make a sample of each device at which a pattern meets a run of a class first. These order the columns."""
+        """Add a sample for each device that is the first of its class to match a pattern with a given list of
+        measurements.
+
+        These devices determine the order of the columns.
+        """
         positions = dict(zip(self.devices, range(len(self.devices)), strict=True))
         firsts: set[str] = set()
         for each in self.matches.values():
@@ -90,18 +98,18 @@ class DeviceClasses:
 
     @cached_property
     def has_matches_below(self) -> bool:
-        """False if each match has as many nodes as its pattern."""
+        """Tell whether any match has a different number of nodes than its pattern, and so lies below it."""
         depths = {pattern: set(_depths(matches.devices)) for pattern, matches in self.matches.items()}
         return any(found - {pattern.count(".") - 1} for pattern, found in depths.items())
 
     @cached_property
     def labels(self) -> Values:
-        """The devices as the column `Device` has them."""
+        """Return the names of the devices as they appear in the column `Device`."""
         return object_array([self._rules.path_text(each).encode("utf-8", "surrogateescape") for each in self.devices])
 
     @cached_property
     def members(self) -> Mapping[str, Sequence[str]]:
-        """The devices of each class, by its sample."""
+        """Return the devices of each class, by the sample of the class."""
         if len(self.samples) == 1:
             return {self.samples[0]: self.devices}
         members: list[list[str]] = [[] for _ in self.samples]
@@ -111,13 +119,13 @@ class DeviceClasses:
 
 
 def _kinds(matches: Mapping[str, DeviceMatches], devices: Sequence[str]) -> list[Sequence[Hashable]]:
-    """For each pattern that tells devices apart, the kind of each device."""
+    """Return the kind of each device, for each pattern whose matches differ between devices."""
     differing = [each for each in matches.values() if len(each.runs) > 1 or len(each.devices) < len(devices)]
     return [each.run_of if each.devices == devices else list(map(each.kinds().get, devices)) for each in differing]
 
 
 def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: TagKeys) -> list[Sequence[Hashable]]:
-    """What the statement sees of the paths. Each trait has a value for each device."""
+    """Return the traits of the device paths that matter to the statement. Each trait has a value for each device."""
     if not (criteria.levels or criteria.tags):
         # The warning about the dialect looks for series that lie deeper than the pattern.
         return [_depths(devices)] if criteria.rules.warns_of_differences else []
@@ -140,7 +148,7 @@ def _depths(devices: Sequence[str]) -> list[int]:
 
 
 def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
-    """For each of so many devices a number from 0 on, which is the same if all traits are. Empty traits are skipped."""
+    """Number `count` devices from 0, so that devices with equal traits share a number. Empty traits are skipped."""
     differing = [each for each in traits if each and each.count(each[0]) < len(each)]
     if not differing:
         return np.zeros(count, np.int64)
@@ -150,7 +158,7 @@ def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
 
 
 class ClassCache(BoundedCache[ClassCriteria, tuple[object, DeviceClasses]]):
-    """The last classes, each with its `local_schema_stamp`."""
+    """A cache of recently found device classes, each with its `local_schema_stamp`."""
 
     def __init__(self) -> None:
         super().__init__(_CACHED_ENTRIES)

@@ -22,20 +22,23 @@ from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.schema import Measurement
 
 _VERSION_BYTES = 7
-"""So the version is a positive i64."""
+"""The length of a version hash. With 7 bytes, the version is a positive i64."""
 
 
 class SchemaVersions(NamedTuple):
-    """Hashes of what `list_devices` depends on, except aliases."""
+    """Hashes of everything that `list_devices` depends on, except aliases."""
 
     common: int
-    """It is equal on all nodes. The series of other databases in the same data groups count, too."""
+    """The version that is equal on all nodes. It also covers the series of other databases in the same data groups."""
     own: int
-    """Those series count only in the groups of other nodes. So it changes less often, and may differ between nodes."""
+    """The version that covers other databases only in the groups of other nodes.
+
+    So it changes less often than `common`, and may differ between nodes.
+    """
 
 
 async def list_devices(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> Devices:
-    """The devices with readable series that match a pattern. Their kinds have only these series."""
+    """List the devices with readable series that match a pattern. The kind of a device includes only these series."""
     tag_keys = (await finder.sync_meta()).tag_keys
     listing = Listing(pattern, matches_below=False, kind=Kind.SERIES, in_runs=True)
     return await ListingReader(finder).listed(listing, partial(_devices_of, tag_keys, grants))
@@ -90,7 +93,10 @@ async def schema_versions(finder: RouteFinder, pattern: str, grants: ReadGrants 
 
 
 async def version_after_page(finder: RouteFinder, device: str, grants: ReadGrants | None) -> int | None:
-    """Return the own version of the database of a device that was just read. None if that would need a request."""
+    """Return `SchemaVersions.own` for the database of a device that was just read.
+
+    Returns None if that would need a request to another node.
+    """
     state = finder.node.cluster.ready_state()
     database = state.database_of(device)
     group = owner_of(state, device)
@@ -100,9 +106,10 @@ async def version_after_page(finder: RouteFinder, device: str, grants: ReadGrant
 
 
 async def local_schema_stamp(finder: RouteFinder, patterns: Sequence[str]) -> object | None:
-    """A value that changes with the matches of some patterns, their properties, and their data groups.
+    """Return a value that changes with the matches of some patterns, their properties, and their data groups.
 
-    None unless this node has all these groups, because the version that other nodes tell leaves out aliases and tags.
+    Returns None unless this node has all these groups, because the version that other nodes report leaves out aliases
+    and tags.
     """
     lookup = Lookup(tuple(dict.fromkeys(Pattern.of_statement(pattern).wide for pattern in patterns)))
 

@@ -1,4 +1,4 @@
-"""The matches of a pattern by device, without an object for each series, and which of these devices have rows."""
+"""Lists the matches of a pattern by device, without an object for each series, and finds the devices that have rows."""
 
 from collections.abc import Container, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -43,7 +43,7 @@ class DeviceMatches:
         return sum(map([len(run) for run in self.runs].__getitem__, self.run_of))
 
     def kinds(self) -> Mapping[str, Hashable]:
-        """A value for each device. Those with the same value have the same measurements, in the same order."""
+        """Return a kind for each device. Devices of the same kind have the same measurements, in the same order."""
         kinds = dict(zip(self.devices, self.run_of, strict=True))
         return kinds if len(kinds) == len(self.devices) else self._runs_by_device()
 
@@ -59,7 +59,10 @@ class DeviceMatches:
         return tuple(found)
 
     def in_tree_order(self, *, orders_devices: bool) -> "DeviceMatches":
-        """The order of `tree_order`. Without `orders_devices`, that is certain only among the series of each device."""
+        """Return the matches sorted as by `tree_order`.
+
+        Without `orders_devices`, that order is guaranteed only among the series of each device.
+        """
         if not orders_devices and len({each.name for run in self.runs for each in run}) <= 1:
             return self
         hashed = self._with_hashed_runs()
@@ -79,7 +82,7 @@ class DeviceMatches:
         return DeviceMatches([device for _, device, _ in entries], [run for _, _, run in entries], list(runs))
 
     def _with_hashed_runs(self) -> "DeviceMatches":
-        """One entry for each device, with its measurements in hash order."""
+        """Return the matches with one entry for each device, and its measurements in hash order."""
         runs: dict[Run, int] = {}
 
         @cache
@@ -102,7 +105,10 @@ class DeviceMatches:
 
 
 def _parents_among(devices: Sequence[str]) -> set[str]:
-    """The devices below which another one lies. With a dot at its end, such a path is sorted right before those."""
+    """Return the devices that have another device below them.
+
+    With a dot appended, such a path is sorted right before the paths below it.
+    """
     dotted = sorted([f"{device}." for device in devices])
     return {each[:-1] for each in compress(dotted, map(str.startswith, dotted[1:], dotted))}
 
@@ -110,7 +116,10 @@ def _parents_among(devices: Sequence[str]) -> set[str]:
 async def find_matches(
     finder: RouteFinder, pattern: str, tags: Sequence[str] = (), *, matches_below: bool
 ) -> DeviceMatches:
-    """The matches in the order of creation. They keep only the named tags, so that more devices are alike."""
+    """Return the matches of a pattern in the order of creation.
+
+    Only the named `tags` are kept, so that more devices are alike.
+    """
     listing = Listing(pattern, matches_below, Kind.SERIES, in_runs=True, joins_devices=True)
     return await ListingReader(finder).listed(listing, partial(_matches_of, {TAG + name for name in tags}))
 
@@ -135,7 +144,7 @@ def _matches_of(kept_tags: Container[str], rows: Iterable[Listed]) -> DeviceMatc
 
 
 async def devices_with_rows(finder: RouteFinder, devices: Sequence[str], first: int, last: int) -> set[str]:
-    """Those of some distinct devices that have a point from the time `first` to `last`. It needs format 7."""
+    """Return those of the distinct `devices` that have a point from `first` to `last`. This needs format 7."""
     each_alone = Aggregation(np.arange(len(devices)).data, partials=())
     cursor = DeviceCursor(finder, DeviceScan(devices, None, first, last, RowChoice.ALL, aggregation=each_alone))
     found: set[str] = set()

@@ -26,10 +26,10 @@ from iotdb_cluster.types.paths import is_prefix, split_series
 
 PAGE_CELLS = 1 << 20
 _CELL_BYTES = 9
-"""The most bytes of a cell on the wire, apart from the content of a string."""
+"""The maximum size of a cell on the wire, apart from the content of a string."""
 _CACHED_CHARACTERS = 1 << 21
 _CACHED_REGIONS = 64
-"""Regions keep their state of the meta group alive, so there are only a few of them."""
+"""The maximum number of cached regions. It is small, because each keeps its state of the meta group alive."""
 
 Readable = frozenset[str] | None
 """The measurements of a device that a user may read. None stands for all."""
@@ -54,7 +54,10 @@ class ReadGrants:
 
 
 class _Home(NamedTuple):
-    """Devices that agree in these values are read together. Those without a database have no group."""
+    """The database, data group and readable measurements of a device.
+
+    Devices that agree in these values are read together. A device without a database has no group.
+    """
 
     database: str | None
     group: GroupId | None
@@ -62,7 +65,7 @@ class _Home(NamedTuple):
 
 
 class _Region(NamedTuple):
-    """The devices of a request that have the home of the first one, according to one state of the meta group."""
+    """The devices of a request that have the same `_Home` as the first one, in one state of the meta group."""
 
     state: MetaState
     home: _Home
@@ -71,7 +74,10 @@ class _Region(NamedTuple):
 
 
 class RegionCache(BoundedCache[tuple[tuple[str, ...], frozenset[str] | None], _Region]):
-    """By the devices of a request and the grants, because dashboards repeat both. The size counts characters."""
+    """A cache of regions by the devices of a request and the grants, because dashboards repeat both.
+
+    Its size is measured in characters.
+    """
 
     def __init__(self) -> None:
         super().__init__(_CACHED_CHARACTERS)
@@ -81,20 +87,21 @@ class ScannedDevices(NamedTuple):
     positions: Sequence[int]
     """The ascending positions in the request of the devices that were offered to the page. The first is 0."""
     page: DevicePage
-    """It may end before the last of them."""
+    """The page, which may end before the last of the offered devices."""
 
     @property
     def is_full(self) -> bool:
-        """True if the page has ended because of its size."""
+        """Tell whether the page has ended because of its size."""
         return len(self.page.counts) < len(self.positions) or self.page.resume is not None
 
 
 async def scan_devices(
     finder: RouteFinder, scan: DeviceScan, grants: ReadGrants | None, max_cells: int = PAGE_CELLS
 ) -> ScannedDevices:
-    """A page with the first device of a scan, and with later ones of its region. Without `grants`, all is readable.
+    """Read a page with the first device of a scan, and with later devices of the same region.
 
-    Devices whose database this node does not know have no rows. So the caller must have synced the meta log.
+    Without `grants`, everything is readable. Devices whose database this node does not know have no rows, so the caller
+    must have synced the meta log.
     """
     return await finder.retry_while_moving(partial(_scan_once, finder, scan, grants, max_cells))
 
@@ -115,7 +122,7 @@ class DeviceCursor:
         return self._progress.has_more
 
     async def next_page(self) -> tuple[NDArray[np.intp], DevicePage]:
-        """The position in the scan of each device of the next page, and that page."""
+        """Read the next page. Return the position in the scan of each of its devices, and the page itself."""
         scanned = await scan_devices(self._finder, self._progress.request(), None, self._max_cells)
         count = len(scanned.page.counts)
         places = np.arange(count) if scanned.positions[count - 1] == count - 1 else np.array(scanned.positions[:count])
@@ -194,7 +201,7 @@ def _homes(state: MetaState, grants: ReadGrants | None) -> Callable[[str], _Home
 
 
 def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, context: QueryContext) -> DevicePage:
-    """Read a page from a member that may answer for its slots. Raises `SlotMoving` if one has left meanwhile."""
+    """Read a page from a member that may serve the request's slots. Raises `SlotMoving` if one has left meanwhile."""
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))
     limits = PageLimits(cells, text_bytes=min(half_response, node.result_page_bytes))

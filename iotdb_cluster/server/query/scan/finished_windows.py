@@ -1,8 +1,14 @@
-"""Remembers the finished windows of aggregates (docs/internals/reads.md, "Finished windows").
+"""Caches the finished windows of aggregate scans (docs/internals/reads.md, "Finished windows").
 
-A dashboard asks the same again and again, with a range that moves. Its refresh then computes only the two ends.
-No write and no job has to tell this cache anything: each reader compares what it sees with what a page came from.
-That includes the rows in memory, of which a page keeps a digest for each window. So a late row costs its window once.
+A dashboard repeats the same query again and again, with a time range that moves. With this cache, a refresh computes
+only the two ends of the range. A window is *finished* if it lies wholly within the scan's range, and no later than the
+window in which the data files end. The difficulty is that such a window can still change, through late rows or
+deletions.
+
+No write and no job has to notify this cache. Instead, each cached page records what it was computed from: its
+*dependencies*, which are files and deletions, and a digest of the rows in memory for each window. Each reader compares
+this record with what it sees now, and computes only the windows that differ, called *gaps*. So a late row causes its
+window to be recomputed once.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
@@ -22,30 +28,39 @@ from iotdb_cluster.types.devices import Aggregation
 from iotdb_cluster.types.spans import Span, intersection, spans_without
 
 _MOST_FILES = 2_048
-"""A page of more files is not remembered. It comes from summaries, which cost less than a look at each file."""
+"""The maximum number of files behind a cached page.
+
+A page with more files comes from summaries, which cost less than checking each file.
+"""
 
 _MOST_PAGES = 32
-"""A question keeps so many pages: those of one long range, or of screens with different ranges."""
+"""The number of pages that are kept for one query: those of one long range, or of screens with different ranges."""
 
 _SPANS_WITHOUT_FILES, _MOST_SPANS = 4, 16
-"""Changes may cut a page into so many spans: the first number, and one more for each file, up to the second number.
+"""The limit on the spans into which changes may cut a cached page.
 
-Each gap between two spans decodes a row group of each device. So within few files, a handful of gaps cost as much as
-the whole page.
+The limit is `_SPANS_WITHOUT_FILES` plus one for each file, up to `_MOST_SPANS`. Each gap between two spans decodes a
+row group of each device. So within few files, a handful of gaps cost as much as the whole page.
 """
 
 _SPANS_AMONG_TOO_MANY = 2
-"""Among more spans than that, only the longest ones count, and the windows between them are computed in one piece."""
+"""How many of the longest spans are used if a page has too many. The windows between them are computed in one piece."""
 
 _MOST_GAPS = 4
-"""A page ends after so many computed gaps. Each may take as long as a page, and a request has a time limit."""
+"""The number of computed gaps after which a page ends.
+
+Each gap may take as long as a page, and a request has a time limit.
+"""
 
 _CACHE_SHARE = 2
-"""The pages of one question take at most this fraction of the cache."""
+"""The divisor that limits the pages of one query to a fraction of the cache."""
 
 _DEVICE_BYTES = 100
 _OBJECT_BYTES = 300
-"""About the memory of a device in a key without its name, and that of a dependency, a column or a function."""
+"""The approximate memory of a dependency, a column or a function.
+
+`_DEVICE_BYTES` is that of a device in a key, without its name.
+"""
 
 
 class _MemoryWindows(NamedTuple):
@@ -68,11 +83,11 @@ class _MemoryWindows(NamedTuple):
 class _KnownPage(NamedTuple):
     page: DevicePage
     span: Span
-    """The whole windows that the page has finished. Its other rows do not count."""
+    """The time range of the whole windows that the page has finished. Its other rows do not count."""
     dependencies: frozenset[Dependency]
-    """Those that reached into `span` when the page was read."""
+    """The files and deletions that overlapped `span` when the page was read."""
     memory: _MemoryWindows
-    """What memory had within `span` then."""
+    """The windows within `span` that had rows in memory when the page was read."""
     size_bytes: int
 
 
@@ -85,7 +100,10 @@ class _Piece(NamedTuple):
 
 
 class FinishedWindows:
-    """Answers one request of a scan with windows. `compute` gives the first page of a part of its range."""
+    """Serves one request of a scan with windows, from cached pages where possible.
+
+    `compute` returns the first page of a part of the scan's range.
+    """
 
     def __init__(
         self, pages: PageReader, aggregation: Aggregation, limits: PageLimits, compute: Callable[[int, int], DevicePage]
@@ -135,7 +153,7 @@ class FinishedWindows:
         return spans
 
     def _pieces(self, known_pages: Sequence[_KnownPage], memory: _MemoryWindows) -> Iterator[_Piece]:
-        """Divide the range of the scan at borders of windows."""
+        """Divide the range of the scan into cached pieces and gaps, at the borders of windows."""
         valid = [_Piece(*span, known.page) for known in known_pages for span in self._valid_spans(known, memory)]
         first = self._scan.first
         for piece in sorted(valid, key=lambda piece: piece.first):
@@ -188,7 +206,7 @@ class FinishedWindows:
         self._keep([_KnownPage(page, span, dependencies, memory, size_bytes), *filterfalse(is_superseded, older)])
 
     def _keep(self, known_pages: Sequence[_KnownPage]) -> None:
-        """Replace the pages of the question by those of the first ones that fit."""
+        """Replace the cached pages of this query with as many of `known_pages` as fit, preferring the first ones."""
         cache = self._reader.results
         kept = []
         size_bytes = self._key_bytes
@@ -211,7 +229,9 @@ class FinishedWindows:
 
 
 def _key_of(pages: PageReader, aggregation: Aggregation, limits: PageLimits) -> tuple[Hashable, int]:
-    """Return all that decides a page besides its range and its points, and the memory that this takes.
+    """Return the cache key of a scan, and its size in memory.
+
+    The key has everything that determines a page, apart from its range and its points.
 
     The cache adds the opened store.
     """

@@ -29,7 +29,7 @@ _WITH_TIMES = frozenset(
 
 
 def partials_for(functions: Collection[PartialFunction]) -> set[str]:
-    """The partial aggregates of runs that some functions need, apart from those for an exact sum."""
+    """Return the names of the partial aggregates that some functions need, apart from those for an exact sum."""
     return {PARTIAL_NAMES[function] for function in functions if function in PARTIAL_NAMES}
 
 
@@ -38,11 +38,11 @@ class Bins:
     """The bins of a page. The number of a bin is that of its group times `window_count`, plus that of its window."""
 
     group_of: Positions
-    """For each device of the reader."""
+    """The group of each device of the reader."""
     group_count: int
     window_count: int
     filled: Positions | None = None
-    """If most bins are empty: the ascending numbers of the others. Only these get a place in the tables."""
+    """The ascending numbers of the non-empty bins, if most bins are empty. Only these get a place in the tables."""
 
     def __len__(self) -> int:
         return self.group_count * self.window_count if self.filled is None else len(self.filled)
@@ -64,7 +64,10 @@ class FilledBins:
         self.needs_times = False
         self._bins = bins
         self._found = [np.empty(0, np.int64)]
-        """The first array is sorted and distinct. The others join it when they have outgrown it."""
+        """The numbers of the bins found so far.
+
+        The first array is sorted and distinct. The others are merged into it when they have outgrown it.
+        """
         self._waiting_count = 0
 
     def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
@@ -79,9 +82,9 @@ class FilledBins:
 
 
 class GroupTable:
-    """A `RunTable` with some functions of one column for each bin.
+    """A `RunTable` that holds some functions of one column for each bin.
 
-    Statistics have sums only as doubles. Those of integers are exact while they stay small, which the least and the
+    Statistics have sums only as doubles. Sums of integers are exact while they stay small, which the least and the
     greatest value show. If `may_have_rounded` is true in the end, fill a new table that `splits_integers`.
     """
 
@@ -94,7 +97,10 @@ class GroupTable:
         splits_integers: bool = False,
         count_strings: Callable[[int], None] = lambda size: None,
     ) -> None:
-        """`count_strings` learns by how many bytes the strings of the table grow. It may raise to give the table up."""
+        """Create an empty table.
+
+        `count_strings` is told by how many bytes the strings of the table grow, and may raise to abandon the table.
+        """
         self._count_strings = count_strings
         self.key = key
         self.functions = functions
@@ -160,7 +166,7 @@ class GroupTable:
         np.add.at(self._low, places, sums & _LOW_MASK)
 
     def column(self, function: PartialFunction, places: Positions) -> Column:
-        """The results of a function for some bins."""
+        """Return the results of a function for the bins at `places`."""
         has_points = self.count[places] > 0
         return Column(self._results(function)[places], None if has_points.all() else has_points)
 

@@ -1,4 +1,4 @@
-"""Answers long windows from the hourly statistics of data files, so that their points need not be decoded."""
+"""Computes long windows from the hourly statistics of data files, so that their points need not be decoded."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -16,25 +16,28 @@ from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType
 
 _KEPT_SHARE = 0.25
-"""If a query needs less than this share of a segment, the next one probably needs more of it. So it is cached."""
+"""The share of a segment below which the segment is cached.
+
+If a query needs less than this share, the next query probably needs more of the same segment.
+"""
 
 _HOUR_BYTES = 8 * (len(RunStatistics._fields) - 1 + len(HOUR_PARTIALS))
-"""The most memory that one hour of a series takes in the cache."""
+"""The maximum memory that one hour of a series takes in the cache."""
 
 
 def hours_fit_cache(first: Times, last: Times, length: int, columns: int, limit_bytes: int) -> bool:
-    """True if a cache holds the hours of parts with these first and last times."""
+    """Tell whether a cache of `limit_bytes` can hold the hours of parts with these first and last timestamps."""
     hours = float(np.sum(last // length - first // length + 1, dtype=np.float64))
     return _HOUR_BYTES * hours * columns <= limit_bytes
 
 
 def hours_have(data_type: DataType, partials: Sequence[str]) -> bool:
-    """True if hourly statistics have these partial aggregates for a series of this type."""
+    """Tell whether hourly statistics have these partial aggregates for a series of this type."""
     return not partials or (data_type is not DataType.TEXT and set(partials).issubset(HOUR_PARTIALS))
 
 
 def hours_fit(reader: FileReader, grid: Grid) -> bool:
-    """True if a file has hourly statistics, and no border between two windows divides an hour."""
+    """Tell whether a file has hourly statistics, and no border between two windows divides an hour."""
     hours, windows = reader.index.hours, grid.windows
     if hours is None:
         return False
@@ -45,7 +48,7 @@ def hours_fit(reader: FileReader, grid: Grid) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class HourRuns:
-    """The hours of one segment, joined to a run for each part and window."""
+    """The hourly statistics of one segment of a file, joined into a run for each part and window."""
 
     reader: FileReader
     segment: int
@@ -59,7 +62,7 @@ class HourRuns:
     keep: bool
 
     def statistics(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
-        """The runs in which a column has points, with the named partial aggregates. None if there are none."""
+        """Return the named partial aggregates of the runs in which a column has points, or None if there are none."""
         found = self._hours_of(key, names) if len(self.begins) else None
         if found is None:
             return None
@@ -85,7 +88,7 @@ class HourRuns:
 def hour_runs(
     reader: FileReader, numbers: Positions, first: Times, last: Times, grid: Grid, *, fits_cache: bool = False
 ) -> Iterator[HourRuns]:
-    """The runs of those parts for which hours answer. `hours_fit` must be true.
+    """Yield the runs of the parts that hourly statistics can stand in for. `hours_fit` must be true.
 
     `numbers` are ascending positions of parts in the file. All their points from `first` to `last` must count.
     With `fits_cache`, all hours of the query stay cached, because a dashboard repeats it.
@@ -120,7 +123,7 @@ def hour_runs(
 
 
 def _has_whole_hours(reader: FileReader, numbers: Positions, first: Times, last: Times, length: int) -> Mask:
-    """True for the parts in which the wanted times begin and end with the part or with an hour."""
+    """Return a mask of the parts whose wanted range begins and ends at a border of the part or of an hour."""
     parts = reader.index.parts
     begins_well = (first <= parts.min_time[numbers]) | (first % length == 0)
     ends_well = (last >= parts.max_time[numbers]) | (last % length == length - 1)

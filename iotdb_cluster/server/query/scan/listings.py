@@ -27,7 +27,7 @@ from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
 _ROWS_PER_CHECK = 32
-"""To read the clock takes about as long as to list a device."""
+"""The number of rows between two checks of the query. Reading the clock takes about as long as listing a device."""
 
 T = TypeVar("T")
 
@@ -39,7 +39,10 @@ class ListingReader:
         self._finder = finder
 
     async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
-        """What `take` makes of the rows of a listing. It is called again if they end with `SlotMoving`."""
+        """Pass the rows of a listing to `take`, and return its result.
+
+        `take` is called again if the rows end with `SlotMoving`.
+        """
 
         async def attempt() -> T:
             rows = await self._rows(listing)
@@ -52,7 +55,7 @@ class ListingReader:
         return await self._finder.retry_while_moving(attempt)
 
     async def _rows(self, listing: Listing) -> Iterator[Listed]:
-        """The rows of all databases, one after the other."""
+        """Return the rows of all databases, one database after the other."""
         wide = Pattern.of_statement(listing.pattern).wide
         is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and names_device(listing.pattern)
         routes = await self._finder.fresh_routes(Lookup((wide,), frozenset([wide] if is_narrow else ())))
@@ -74,7 +77,7 @@ class ListingReader:
     async def _in_group(
         self, routes: Routes, group: GroupId, regions: Mapping[str, Sequence[Slot]], listing: Listing
     ) -> Sequence[Iterable[Listed]]:
-        """The rows of each database in one data group. `regions` has the slots of each database there."""
+        """Return the rows of each database in one data group. `regions` has the slots of each database there."""
         finder, state, context = self._finder, routes.state, self._finder.context
         slots = set(chain.from_iterable(regions.values()))
         member = finder.members.find(group)
@@ -94,7 +97,10 @@ class ListingReader:
 
 
 def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTree:
-    """Before format 4, other nodes cannot list. They send all series that may match."""
+    """Build a schema tree from the series that another node has sent.
+
+    Before format 4, other nodes cannot run a listing, so they send all series that may match.
+    """
     tree = SchemaTree()
     for schema in schemas:
         if database := state.database_of(schema.path):
@@ -106,9 +112,10 @@ def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTre
 async def held_rows(
     member: DataGroupMember, database: str, listing: Listing, slots: Container[Slot], context: QueryContext
 ) -> Iterator[Listed]:
-    """The rows of a database. They end with `SlotMoving` unless the group holds just these of its slots.
+    """Return the rows of a listing for one database in a local data group.
 
-    A store lists all that it has. So rows of further buckets would be counted in two groups.
+    The rows end with `SlotMoving` unless the slots of the database that the group holds are exactly those in `slots`. A
+    store lists everything that it has, so the rows of additional buckets would be counted in two groups.
     """
 
     def checked() -> GroupSlots:
@@ -137,10 +144,10 @@ async def held_rows(
 def _of_database(
     state: MetaState, database: str, regions: Sequence[Iterable[Listed]], listing: Listing
 ) -> Iterator[Listed]:
-    """The rows of all regions of a database.
+    """Join the rows from all regions of a database.
 
-    The order of a spread one must not depend on the places of its buckets, so it is that of the devices' paths. Hash
-    order needs all rows at once, so only few rows or sums get it.
+    The order of a spread database must not depend on where its buckets are, so its rows are sorted by device path. Hash
+    order needs all rows at once, so it is used only for few rows or for sums.
     """
     if not state.slot_map.is_spread(database):
         yield from regions[0]

@@ -10,10 +10,11 @@ from iotdb_cluster.types.identity import GroupId, NodeId
 
 
 class LocalMembers:
-    """Finds only members that have caught up with their leader, as the query's consistency level demands.
+    """The local group members that a query may read, because they have caught up as its consistency level demands.
 
-    A member that begins to serve while the query runs may lack acknowledged points. So its data group is read on
-    another node. So is a group whose member is behind, because the leader has all that a strong read needs.
+    A member that begins to serve while the query runs may lack acknowledged points, so its data group is read on
+    another node. The same goes for a group whose member is behind, because the leader has everything that a strong read
+    needs.
     """
 
     def __init__(self, node: NodeParts, context: QueryContext) -> None:
@@ -23,7 +24,7 @@ class LocalMembers:
         self._behind: set[GroupId] = set()
 
     def find(self, group: GroupId) -> DataGroupMember | None:
-        """The member of a group, or None if the query must ask another node."""
+        """Return the local member of a group, or None if the query must ask another node."""
         member = self._node.groups.reading(group)
         return member if member is self._level.get(group) else None
 
@@ -41,7 +42,7 @@ class LocalMembers:
                 self._behind.add(member.group)
 
     async def _catches_up(self, member: DataGroupMember) -> bool:
-        """False if another member would answer sooner."""
+        """Wait for a member to catch up. Return False instead if another member would respond sooner."""
         deadline, membership = self._context.deadline, member.raft.membership
         has_other_voters = membership is not None and bool(membership.voters - {member.raft.me})
         if has_other_voters and self._context.is_strong and self._node.context.is_disk_hanging:

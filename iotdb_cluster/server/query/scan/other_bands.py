@@ -1,7 +1,8 @@
 """Keeps the bands of other measurements out of an aggregation (docs/internals/reads.md, "Bands").
 
-A group has a result for each window in which it has any row, even without a wanted value. That is all that such bands
-can add, so they are read only while a window has no row.
+A band is a group of a device's measurements that has files (tiles) of its own. A group of devices has a result for each
+window in which it has any row, even without a wanted value. That is all that other bands can add, so they are read only
+while a window has no row.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,11 +17,11 @@ from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.timeline import FileBatch
 
 _GROWTH = 4
-"""Each step reads so many times more bands. One is mostly enough, but only all of them can prove a gap."""
+"""The factor by which each step reads more bands. One band is mostly enough, but only all of them can prove a gap."""
 
 
 def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence[str]) -> tuple[FileBatch, FileBatch]:
-    """The files that may have one of some sorted measurements, and the tiles that have none."""
+    """Split a batch into the files that may have one of the sorted `measurements`, and the tiles that have none."""
     own: list[DataFile] = []
     others: list[DataFile] = []
     for file in batch.files:
@@ -32,7 +33,9 @@ def split_bands(batch: FileBatch, devices: Sequence[str], measurements: Sequence
 def parts_for_empty_windows(
     reader: DatabaseReader, others: FileBatch, rows: GroupTable, grid: Grid, group_of: Positions
 ) -> Iterator[Positions]:
-    """The parts that may fill an empty bin of `rows`. The caller adds each table of them before it takes the next.
+    """Yield tables of the parts that may fill an empty bin of `rows`.
+
+    The caller must add each table to `rows` before it takes the next.
 
     `rows` must have a place for each bin of its groups. Devices of later groups are left out.
     """

@@ -1,6 +1,11 @@
-"""Aggregates the parts of many devices by window: from statistics where they answer, and otherwise a chunk at a time.
+"""Aggregates the stored rows of many devices by window, from statistics if possible, and otherwise by decoding.
 
-Aggregates of many series and scans of devices both use it. They differ only in the tables that collect its results.
+A *part* is the rows of one device in one row group. A *chunk* is a set of parts that are decoded together, and a *run*
+is the rows of one part in one window. A whole part within one window is taken from its statistics. Otherwise its hourly
+statistics are tried, and only the remaining parts are decoded, a chunk at a time.
+
+Aggregates of many series and scans of devices both use this module. They differ only in the tables that collect its
+results.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -35,10 +40,10 @@ from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule, existin
 from iotdb_cluster.types.schema import DataType
 
 SHORTER = 16
-"""Runs are cached if they have this many rows on average."""
+"""The average number of rows per run from which the runs of a chunk are cached."""
 
 BATCH_RUNS = 65_536
-"""A batch ends when it has this many runs. They include those of unwanted series, so there may be very many."""
+"""The number of runs at which a batch ends. Runs of unwanted series count, too, so there may be very many."""
 
 _ALL_ROWS = RowRule((), are_all=True)
 
@@ -71,10 +76,10 @@ _NO_RUNS = _Runs(_NOTHING, RunStatistics(_NOTHING, _NOTHING, _NOTHING, _NOTHING,
 
 
 class PartAggregator:
-    """Aggregates so many columns of some parts. `check` is called between chunks, and may stop the query.
+    """Aggregates `column_count` columns of some parts. `check` is called between chunks, and may stop the query.
 
-    With a filter, and for a count of rows, no part may share rows with another one.
-    Without `exact_rows`, the table of the rows only learns which windows have some, and not their number or times.
+    With a filter, and for a count of rows, no part may share rows with another one. Without `exact_rows`, the table of
+    the rows learns only which windows have rows, and not their number or their timestamps.
     """
 
     def __init__(
@@ -98,7 +103,10 @@ class PartAggregator:
         self._are_hours_kept: bool | None = None
 
     def fill(self, tables: Sequence[RunTable], grid: Grid) -> None:
-        """Add the points in some windows to the tables. They are decoded only where no statistics answer for them."""
+        """Add the points in the windows of `grid` to the tables.
+
+        Points are decoded only where statistics do not suffice.
+        """
         parts = self._parts
         if grid.windows is not None:
             parts = parts[(parts[:, FIRST] <= grid.last) & (parts[:, LAST] >= grid.first)]
@@ -121,13 +129,16 @@ class PartAggregator:
         self._decode(parts, tables, grid)
 
     def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
-        """The parts for which statistics have not answered. Tables that they could not serve decode the rest now."""
+        """Return the parts that statistics have not covered.
+
+        The covered parts are decoded now for `others`, the tables that cannot use those statistics.
+        """
         if others:
             self._decode(parts[is_answered], others, grid)
         return parts.compress(~is_answered, axis=0)
 
     def _is_stored(self, table: RunTable) -> bool:
-        """True if a table takes a whole part as it is stored, whatever the query and the user are."""
+        """Tell whether a table takes a whole part as it is stored, regardless of the query and the user."""
         return self._filter is None and (table.key != ROW or self._row_rule.are_all)
 
     @cached_property
@@ -135,7 +146,7 @@ class PartAggregator:
         return self._reader.fits_cache(self._parts, self._column_count)
 
     def _add_hours(self, file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
-        """Add the hourly statistics of the parts for which they answer. True for those parts."""
+        """Add the hourly statistics of the parts that they can stand in for, and return a mask of these parts."""
         is_answered = np.zeros(len(parts), np.bool_)
         (places,) = self._reader.is_untouched(file, parts).nonzero()
         own = parts[places]
@@ -151,7 +162,10 @@ class PartAggregator:
         return is_answered
 
     def _hours_fit_cache(self, file: FileSource) -> bool:
-        """True if the next query may find the hours of all files in the cache. They are as long as in this file."""
+        """Tell whether the hourly statistics of all files fit into the cache, where the next query may find them.
+
+        Hours are assumed to have the same length in all files as in `file`.
+        """
         if self._are_hours_kept is None:
             hours = file.reader.index.hours
             assert hours is not None
@@ -177,10 +191,10 @@ class PartAggregator:
                     table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
 
     def _runs_of(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
-        """The runs of each column in the windows.
+        """Return the runs of each table's column in a chunk, divided by window.
 
-        An aggregate without windows has no finished ones to remember. So its runs are cached here, if the chunk has a
-        key and is much larger.
+        An aggregate without windows has no finished windows to cache. So its runs are cached here, if the chunk has a
+        cache key and is much larger than its runs.
         """
         key = self._reader.key_of(chunk) if grid.windows is None else None
         if key is None or not all(map(self._is_stored, tables)):
@@ -214,7 +228,10 @@ class PartAggregator:
         ]
 
     def _of_rows(self, chunk: Chunk, runs: "_RowRuns", table: RunTable, of_columns: Sequence[_Runs]) -> _Runs:
-        """The runs of the rows that exist. Finding these may cost all columns of the devices, so it comes last."""
+        """Return the runs of the rows that exist.
+
+        Finding them may read all columns of the devices, so this comes last.
+        """
         has_points_in_all = any(len(of_column.windows) == len(runs) for of_column in of_columns)
         # A row that passes a filter has a value, so it exists.
         takes_all = self._filter is not None or (has_points_in_all and not self._exact_rows)
@@ -222,7 +239,10 @@ class PartAggregator:
         return runs.of_column(Column(_NOTHING, exists), table.partials, with_times=table.needs_times)
 
     def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
-        """The visible cells of each table. Values are left out if the table needs only their number and times."""
+        """Yield the visible cells for each table.
+
+        Values are left out if the table needs only their count and timestamps.
+        """
         source = chunk.source
         read = [each.key for each in tables if each.partials or not source.is_filled(chunk.parts, each.key)]
         decoded = source.columns(chunk.number, read, keep=self._fits_cache) if read else []
@@ -266,7 +286,7 @@ class _RowRuns:
         return len(self._windows)
 
     def only(self, kept: Positions) -> "_RowRuns | None":
-        """The runs with only the rows at some ascending positions. None if no run is left."""
+        """Return the runs with only the rows at the ascending positions `kept`, or None if no run is left."""
         begins, ends = kept.searchsorted(self._begins), kept.searchsorted(self._ends)
         (filled,) = (ends > begins).nonzero()
         if not len(filled):
@@ -287,7 +307,10 @@ class _RowRuns:
         return _Runs(self._windows, RunStatistics(self._part_of, self._counts, first, last, partials))
 
     def _of_sparse(self, column: SparseColumn, names: Sequence[str], *, with_times: bool) -> _Runs:
-        """Visit only the values. The row group has rows for thousands of other columns."""
+        """Aggregate a sparse column by visiting only its values.
+
+        Its row group has rows for thousands of other columns.
+        """
         found = Runs(self._begins, self._ends).statistics(self._all_times, column, names)
         first, last = (found.first, found.last) if with_times else (_NOTHING, _NOTHING)
         of_parts = RunStatistics(self._part_of[found.runs], found.counts, first, last, found.partials)
@@ -299,7 +322,7 @@ class _RowRuns:
 
     @cached_property
     def _times(self) -> tuple[Positions, Positions]:
-        """The first and the last time of each run."""
+        """Return the first and the last timestamp of each run."""
         parts = self._chunk.parts
         is_by_part = len(self._counts) == len(parts) and parts[:, WHOLE].all()
         if is_by_part and np.array_equal(self._counts, (parts[:, END] - parts[:, BEGIN])[self._part_of]):
@@ -311,7 +334,7 @@ class _RowRuns:
 
 
 def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
-    """None if no row lies in a window."""
+    """Divide the rows of a chunk into runs by part and window. Returns None if no row lies in a window."""
     parts = chunk.parts
     if grid.windows is None and parts[:, WHOLE].all():
         return _RowRuns(chunk, np.arange(len(parts)), np.zeros(len(parts), np.int64), parts[:, BEGIN], parts[:, END])
@@ -324,7 +347,7 @@ def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
 
 
 def _parts_have(table: RunTable) -> bool:
-    """True if the statistics of parts have the partial aggregates of a table."""
+    """Tell whether the statistics of parts have the partial aggregates that a table needs."""
     return not table.partials or (table.key[1] is not DataType.TEXT and set(table.partials).issubset(PARTIALS))
 
 
@@ -334,7 +357,7 @@ def _without(tables: Sequence[RunTable], answered: Sequence[RunTable]) -> list[R
 
 
 def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
-    """Add the statistics of the whole parts within one window. True for those parts."""
+    """Add the statistics of the whole parts that lie within one window, and return a mask of these parts."""
     windows = grid.windows_of(parts[:, FIRST], parts[:, LAST])
     is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1)
     if any(table.key != ROW for table in tables):
@@ -352,7 +375,10 @@ def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[Ru
 def _batches(
     chunks: Iterable[Chunk], runs_of: Callable[[Chunk], list[_Runs]]
 ) -> Iterator[tuple[list[Chunk], list[list[_Runs]]]]:
-    """Chunks of one source, such as row groups of a file, with their runs. One merge takes them all."""
+    """Yield batches of chunks of one source, such as row groups of a file, with their runs.
+
+    One merge takes a whole batch.
+    """
     batch: list[Chunk] = []
     found: list[list[_Runs]] = []
     runs = 0

@@ -19,11 +19,14 @@ class DeviceRead(NamedTuple):
     device: str
     columns: Sequence[ColumnKey]
     alone: Callable[[int, int], RowStream]
-    """Opens the same rows between two times, if the device is too long for a batch."""
+    """A function that opens the same rows between two timestamps, for a device that is too large for a batch."""
 
 
 class ReadAhead:
-    """Open the reads in their order, all for the same times. The first one begins a new round."""
+    """Serves a list of device reads from shared scans that read ahead.
+
+    Open the reads in their order, all for the same time range. Opening the first one begins a new round.
+    """
 
     def __init__(self, finder: RouteFinder, reads: Sequence[DeviceRead], bounds: Span) -> None:
         self._finder = finder
@@ -32,10 +35,10 @@ class ReadAhead:
         self._offers = Offers()
         self._ready: dict[int, Rows] = {}
         self._done = 0
-        """The reads before this one are ready, were taken, or will be done alone."""
+        """The index of the first unhandled read. Earlier reads are ready, were taken, or will be done alone."""
 
     def open(self, number: int, first: int, last: int) -> RowStream:
-        """The rows of a read between two times."""
+        """Return the rows of the read with index `number`, from `first` to `last`."""
         types = tuple([data_type for _, data_type in self._reads[number].columns])
         if not number:
             # A round that was given up has left rows of other times.

@@ -16,11 +16,14 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 ROWS_AT_ONCE = 65_536
 _FACTOR = 8
-"""If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as
-many, it is shortened by at least the same factor."""
+"""The factor by which the length of the time ranges is adjusted.
+
+If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as many,
+it is shortened by at least the same factor.
+"""
 
 _MEMORY_DIVISOR = 8
-"""A range is planned to take 1/8 of the query's free memory, and is given up at twice that."""
+"""The divisor for the memory of a range: it should take 1/8 of the query's free memory, and is abandoned at 1/4."""
 
 
 class LastRow(NamedTuple):
@@ -58,7 +61,7 @@ class ReverseScan:
         self._length = 0
 
     async def next_rows(self) -> Rows:
-        """The next rows; none at the end."""
+        """Return the next rows, or an empty batch at the end."""
         is_in_gap = not self._length
         while self._last >= LEAST_TIME:
             self._guard.check()
@@ -85,7 +88,7 @@ class ReverseScan:
         self._last = LEAST_TIME - 1
 
     async def _all_rows(self, first: int, last: int) -> Rows | None:
-        """The rows of a range. If they are far too many or too large, shorten the next range, and return None."""
+        """Return the rows of a range. If they are far too many or too large, shorten the next range and return None."""
         self._guard.track_memory(self, 0)
         stream = self._open(first, last)
         try:

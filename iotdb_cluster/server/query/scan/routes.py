@@ -1,4 +1,4 @@
-"""Which data groups a query must ask, and how fresh its knowledge of them is."""
+"""Finds the data groups that a query must ask, and keeps that knowledge as fresh as the query needs."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
@@ -21,19 +21,19 @@ from iotdb_cluster.types.patterns import ANY_NODES, Pattern
 T = TypeVar("T")
 
 _CACHED_ROUTES = 64
-"""Routes keep their state of the meta group alive, so there are only a few of them."""
+"""The maximum number of cached routes. It is small, because each keeps its state of the meta group alive."""
 
 
 class Lookup(NamedTuple):
-    """Patterns of the 2020 dialect, which also match everything below a match."""
+    """The patterns to find routes for. They are in the 2020 dialect, and so also match everything below a match."""
 
     patterns: tuple[str, ...]
     narrow: frozenset[str] = frozenset()
-    """For these patterns, only the series of the device before their last node are needed."""
+    """The patterns for which only the series of one device are needed: the device before their last node."""
 
 
 class Routes:
-    """Where the matches of some patterns can be, according to one state of the meta group."""
+    """The data groups and slots that can have matches of some patterns, according to one state of the meta group."""
 
     def __init__(self, state: MetaState, lookup: Lookup) -> None:
         assert state.table is not None, "a node that serves series has a partition table"
@@ -43,7 +43,10 @@ class Routes:
         self.unsorted: set[str] = set()
         """The patterns that can have matches in several slots."""
         self.need_meta = False
-        """False if all patterns lie in known databases. Databases do not nest, so no others can match."""
+        """Whether the meta log must be synced first.
+
+        It is False if all patterns lie in known databases. Databases do not nest, so no others can match.
+        """
         slots: dict[GroupId, set[Slot]] = {}
         for path in lookup.patterns:
             pattern = parse_pattern(path)
@@ -68,7 +71,7 @@ class Routes:
 
 
 class RouteCache(BoundedCache[Lookup, Routes]):
-    """The last routes. The size counts patterns."""
+    """A cache of recently used routes. Its size is measured in patterns."""
 
     def __init__(self) -> None:
         super().__init__(BOUND_MATCHES)
@@ -88,16 +91,16 @@ class RouteFinder:
 
     @property
     def may_lack_databases(self) -> bool:
-        """True if a strong read must sync the meta log before it concludes that something does not exist."""
+        """Tell whether a strong read must sync the meta log before it concludes that something does not exist."""
         return self.context.is_strong and not self._has_synced_meta
 
     async def sync_meta(self) -> MetaState:
-        """The meta group's state, as fresh as the query's consistency level demands."""
+        """Return the meta group's state, as fresh as the query's consistency level demands."""
         await self._catch_up((), with_meta=True)
         return self.node.cluster.ready_state()
 
     def routes(self, lookup: Lookup) -> Routes:
-        """The routes according to what this node has applied."""
+        """Return the routes according to the meta log entries that this node has applied so far."""
         state, cache = self.node.cluster.ready_state(), self.node.caches.of(RouteCache)
         routes = cache.get(lookup)
         if routes is None or routes.state is not state:
@@ -107,7 +110,7 @@ class RouteFinder:
         return routes
 
     async def fresh_routes(self, lookup: Lookup) -> Routes:
-        """The routes, after the local members of their groups have caught up."""
+        """Return the routes, after the local members of their groups have caught up."""
         routes = self.routes(lookup)
         if routes.need_meta:
             await self._catch_up(routes.patterns, with_meta=True)
@@ -156,13 +159,13 @@ class RouteFinder:
 
 
 def names_device(pattern: str) -> bool:
-    """True if all series that a pattern matches exactly belong to one device."""
+    """Tell whether all series that a pattern matches exactly belong to one device."""
     device, last = split_series(pattern)
     return "*" not in device and last != ANY_NODES
 
 
 def parse_pattern(pattern: str) -> Pattern:
-    """Raises 401 for an invalid pattern."""
+    """Parse a pattern. Raises 401 if it is invalid."""
     try:
         return Pattern.parse(pattern)
     except PathIllegal as refusal:

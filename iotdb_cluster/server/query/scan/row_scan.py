@@ -21,10 +21,16 @@ from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.spans import Span, intersection
 
 SERIES_OF_A_CALL = 16
-"""The series in a call, if they can be read independently. Several calls use several cores of the other node."""
+"""The number of series in one call, if they can be read independently.
+
+Several calls use several cores of the other node.
+"""
 
 CALLS_OF_A_GROUP = 16
-"""With more series, the calls get larger. Each takes a thread and an open reader on the other node."""
+"""The maximum number of calls to one data group.
+
+With more series, the calls get larger, because each takes a thread and an open reader on the other node.
+"""
 
 
 def scan_rows(
@@ -36,10 +42,11 @@ def scan_rows(
     *,
     stream_count: int = 1,
 ) -> RowStream:
-    """The rows at which a condition on the `known` series holds, with those at the `wanted` positions as columns.
+    """Return a stream of the rows that meet a condition on the `known` series.
 
-    Each row has a value in at least one of them. `limit` says how many rows the caller needs. It only saves work: the
-    stream may return more. The caller keeps `stream_count` such streams open at the same time.
+    The columns are the series at the `wanted` positions, and each row has a value in at least one of them. `limit` says
+    how many rows the caller needs. It only saves work: the stream may return more. The caller keeps `stream_count` such
+    streams open at the same time.
     """
     needed = [*wanted, *sorted(tested_positions(condition).difference(wanted))]
     series, condition = [known[at] for at in needed], with_positions(condition, needed)
@@ -86,7 +93,10 @@ def scan_rows(
 
 
 def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | None) -> None:
-    """Let all series skip the times at which statistics rule out a condition. The rows must still be tested with it."""
+    """Make all readers skip the time ranges in which statistics rule out a condition.
+
+    The remaining rows must still be tested with the condition.
+    """
 
     def unmatched(term: Predicate | None) -> list[Span]:
         match term:

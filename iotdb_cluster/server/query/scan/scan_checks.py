@@ -52,7 +52,7 @@ def _row_choices_of(scan: DeviceScan) -> tuple[RowChoice, ...]:
 
 @lru_cache(8)
 def _check_devices(devices: tuple[str, ...]) -> None:
-    """Cached, because dashboards repeat their devices."""
+    """Check the number and the paths of a scan's devices. This is cached, because dashboards repeat their devices."""
     if not 0 < len(devices) <= SCAN_MAX_DEVICES:
         raise ValueRefused(f"a scan of {len(devices)} devices: ask for 1 to {SCAN_MAX_DEVICES} in one request")
     if len(set(devices)) < len(devices):

@@ -15,11 +15,11 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.spans import Span, intersection, spans_without, union
 
 _MOST_TERMS = 16
-"""An OR of ANDs is multiplied out, as long as that gives no more terms than this."""
+"""The maximum number of terms that multiplying out an OR of ANDs may give."""
 
 
 class ScanCondition(NamedTuple):
-    """It holds at least wherever the translated condition does."""
+    """A condition in the form that a scan tests. It is true at least wherever the original condition is."""
 
     spans: tuple[Span, ...]
     """The ascending time ranges in which rows can pass."""
@@ -29,7 +29,7 @@ class ScanCondition(NamedTuple):
 
     @property
     def bounds(self) -> Span:
-        """The first and the last time of all spans. Without a span, the first is the greater one."""
+        """Return the first and the last timestamp of all spans. If there is no span, the first is the greater one."""
         return (self.spans[0][0], self.spans[-1][1]) if self.spans else (GREATEST_TIME, LEAST_TIME)
 
     @property
@@ -38,7 +38,10 @@ class ScanCondition(NamedTuple):
 
 
 def scan_condition(predicate: Predicate | None, series: Sequence[KnownSeries]) -> ScanCondition:
-    """A scan tests each device by itself. So the tested series must be those of the device that is read."""
+    """Translate a predicate on `series` to a `ScanCondition`.
+
+    A scan tests each device by itself, so the tested series must belong to the device that is read.
+    """
     times: list[list[Span]] = []
     values: Condition = ()
     is_whole = True
@@ -64,7 +67,7 @@ def _conjuncts(predicate: Predicate | None) -> Iterator[Predicate]:
 
 
 def _spans_of(predicate: Predicate) -> list[Span]:
-    """The times at which a condition without tests of values holds."""
+    """Return the time ranges in which a condition without tests of values is true."""
     match predicate:
         case TimeTest(Compare(CompareOp.NEQ, kind, constant)):
             return spans_without(_spans_of(TimeTest(Compare(CompareOp.EQ, kind, constant))))

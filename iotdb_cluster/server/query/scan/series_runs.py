@@ -1,4 +1,7 @@
-"""The matches of patterns as runs: the same series of consecutive devices. Very many series then need few objects."""
+"""Lists the matches of patterns as runs, so that very many series need few objects.
+
+A run is a set of consecutive devices with the same measurements.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
@@ -17,19 +20,22 @@ from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.schema import Measurement
 
 FEW_SERIES = 5_000
-"""Up to so many matches are found as single series. A repeated statement then finds them in the caches."""
+"""The number of matches up to which single series are used instead of runs.
+
+A repeated statement then finds them in the caches.
+"""
 BATCH_SERIES = 20_000
-"""About so many series are read together."""
+"""The approximate number of series that are read together."""
 _CACHED_PATTERNS = 4_000
 _ROWS_AT_ONCE = 256
 
 
 class SeriesRun(NamedTuple):
-    """The same series of some devices of one data group, device by device."""
+    """The same measurements in several devices of one data group. Its series are ordered device by device."""
 
     devices: Sequence[str]
     measurements: tuple[Measurement, ...]
-    """Similar devices mostly share this object."""
+    """The measurements that each of the devices has. Similar devices mostly share this object."""
     group: GroupId
 
     @property
@@ -44,7 +50,7 @@ class SeriesRun(NamedTuple):
         return (SeriesRun((device,), self.measurements, self.group) for device in self.devices)
 
     def where(self, keep: Iterable[bool]) -> "SeriesRun":
-        """The run with only some of its measurements."""
+        """Return the run with only the measurements for which `keep` is true."""
         kept = tuple([each for each, is_kept in zip(self.measurements, keep, strict=True) if is_kept])
         return self if len(kept) == len(self.measurements) else self._replace(measurements=kept)
 
@@ -67,11 +73,17 @@ class RunFinder:
         self._small = self._node.caches.of(SmallPatterns)
 
     async def can_list(self) -> bool:
-        """False for a series of a spread database. Its path means only itself, but a listing also looks below it."""
+        """Tell whether a listing gives the right matches.
+
+        It does not for a series of a spread database: that path means only itself, but a listing also looks below it.
+        """
         return not (self._rules.matches_below and await self._catalog.spread_series(self._patterns))
 
     async def has_many(self) -> bool:
-        """False also if the patterns had few matches the last time."""
+        """Tell whether the patterns match more than `FEW_SERIES` series, and can be listed.
+
+        If they had few matches the last time, this returns False without counting.
+        """
         if self._small.get((self._patterns, self._rules)):
             return False
         if not await self.can_list():
@@ -89,7 +101,7 @@ class RunFinder:
         return self._small.put((self._patterns, self._rules), matches <= FEW_SERIES, len(self._patterns))
 
     async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
-        """The readable matches of a pattern. The schema is searched while they are taken."""
+        """Return the readable matches of a pattern. The schema is searched lazily, while the caller iterates."""
         rules = self._rules
         listing = Listing(
             pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order, in_runs=True, joins_devices=True
@@ -99,7 +111,7 @@ class RunFinder:
 
 
 def _count_beyond_few(rows: Iterable[Listed]) -> int:
-    """The number of matches, or some number above `FEW_SERIES`. A full count would walk all devices once more."""
+    """Count the matches, but stop above `FEW_SERIES`. A full count would walk all devices once more."""
     count = 0
     for row in rows:
         count += row.matches
@@ -145,7 +157,7 @@ def without_repeats(runs: Iterable[SeriesRun]) -> Iterator[SeriesRun]:
 
 
 def _without(run: SeriesRun, earlier: Mapping[str, Sequence[tuple[Measurement, ...]]]) -> SeriesRun:
-    """The run of one device, without the measurements that it had earlier."""
+    """Return the run of one device without the measurements that earlier runs had for that device."""
     (device,) = run.devices
     names = {each.name for measurements in earlier.get(device, ()) for each in measurements}
     return run.where(each.name not in names for each in run.measurements)

@@ -46,7 +46,10 @@ async def check_readable(
 
 
 def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]) -> None:
-    """Raise an error for slots that are from another time than the meta log. No retry would help."""
+    """Raise if the group's data for these slots stems from another point in time than the meta log.
+
+    That can happen after nodes were put back to VM snapshots, and no retry would help.
+    """
     if member.slots.disagreement is not None and not slots.isdisjoint(member.slots.disagreement.missing):
         raise RequestError(
             f"data group {member.group} lacks data that the cluster expects there, probably since nodes were put back "
@@ -68,9 +71,10 @@ def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
 
 
 def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int) -> None:
-    """Raise `SlotMoving` if a reader that knows so many slots expects a spread database in the slot of its name.
+    """Raise `SlotMoving` if the reader does not know yet that a database in these slots was spread.
 
-    It would get only a part of the series. Call this after the read: the group may adopt the database meanwhile.
+    A reader that knows only `slot_count` slots expects such a database in the slot of its name, and would get only a
+    part of the series. Call this after the read, because the group may adopt the database meanwhile.
     """
     for database in member.slots.states.slot_map.spread[(slot_count - SLOT_COUNT) // BUCKETS :]:
         if slot_of(database) in slots:
@@ -78,7 +82,7 @@ def check_known(member: DataGroupMember, slots: Container[Slot], slot_count: int
 
 
 def databases_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
-    """The databases that can have matches."""
+    """Return the databases that can have matches of a pattern."""
     if not pattern.has_wildcard:
         owner = state.database_of(pattern.path)
         return state.databases_below(pattern.path) if owner is None else (owner,)
@@ -86,13 +90,13 @@ def databases_met(state: MetaState, pattern: Pattern) -> Sequence[str]:
 
 
 def owner_of(state: MetaState, device: str) -> GroupId | None:
-    """The data group to which the partition table assigns a device. None if it has no database."""
+    """Return the data group to which the partition table assigns a device, or None if it has no database."""
     database = state.database_of(device)
     return None if database is None or state.table is None else state.table.region_of(database, device).group
 
 
 def owners_of(state: MetaState, devices: Sequence[str]) -> list[GroupId | None]:
-    """`owner_of` each device, without a Python loop over them. Those of one database must follow each other."""
+    """Return `owner_of` each device, without a Python loop over them. Devices of one database must be adjacent."""
     table, low = state.table, 0
     found: list[GroupId | None] = []
     while low < len(devices):
@@ -114,7 +118,10 @@ def _is_outside(database: str, path: str) -> bool:
 
 
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:
-    """The slot of a series, if it has a database. Its data group may know more than this node's meta log."""
+    """Return the slot of a series in a tuple, which is empty if the series has no database.
+
+    The member's data group may know of a database that this node's meta log still lacks.
+    """
     database = node.cluster.state.database_of(series) or member.slots.owner(series)
     return () if database is None else (member.slots.states.slot_map.slot_of(database, split_series(series)[0]),)
 

@@ -32,23 +32,23 @@ from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
 BATCH_ROWS = 65_536
-"""Rows in one read from a source. A row group of a data file has as many."""
+"""The maximum number of rows in one read from a source. A row group of a data file has as many."""
 
 OPEN_SERIES_BYTES = 2_000
-"""The objects of an open series that holds no points."""
+"""The memory of the objects of an open series that holds no points."""
 
 _NUMBERS_MAX_BYTES = BATCH_ROWS * POINT_BYTES
 _BATCH_SHARE = 0.875
-"""A batch leaves a little of the share of its series, so that the reader can keep its place in the files."""
+"""The fraction of a series' memory share that a batch may use. The rest lets the reader keep its place in the files."""
 
 
 def batch_rows(limit: int | None) -> int:
-    """The rows to read at once if at most `limit` are needed."""
+    """Return the number of rows to read at once if at most `limit` are needed."""
     return BATCH_ROWS if limit is None else min(BATCH_ROWS, limit)
 
 
 def open_held_devices(node: NodeParts, member: DataGroupMember, devices: Collection[str]) -> list[DatabaseReader]:
-    """Open devices. Raises `SlotMoving` if the slot of one has left the member's group."""
+    """Open readers for devices of a local group. Raises `SlotMoving` if the slot of a device has left the group."""
     readers = member.store.reads.open_devices(devices)
     try:
         slot_map = member.slots.states.slot_map
@@ -64,7 +64,10 @@ def open_held_devices(node: NodeParts, member: DataGroupMember, devices: Collect
 
 
 class LocalRows:
-    """The points of a series in a store of this node, as rows. A batch and the reader keep to the series' share."""
+    """A stream of the points of one local series, as rows.
+
+    A batch and the reader together stay within the series' share of memory.
+    """
 
     __slots__ = ("_held_bytes", "_max_rows", "_memory", "_reader", "data_types")
 
@@ -82,7 +85,7 @@ class LocalRows:
             raise
 
     async def next_rows(self) -> Rows:
-        """The next points as rows; none at the end. The caller counts their memory."""
+        """Return the next points as rows, or an empty batch at the end. The caller accounts for their memory."""
         reader = self._reader
         share = self._memory.share_of(1)
         most_bytes = BATCH_MAX_BYTES if self.data_types[0] is DataType.TEXT else _NUMBERS_MAX_BYTES
@@ -140,7 +143,7 @@ class RemoteRows:
         self._has_begun = False
 
     async def next_rows(self) -> Rows:
-        """The next rows; none at the end."""
+        """Return the next rows, or an empty batch at the end."""
         node, context, request = self._sources.node, self._sources.context, self._request
         if not self._has_begun:
             self._has_begun = True
@@ -173,12 +176,12 @@ class Sources:
         self.context = finder.context
         self.members = finder.members
         self.stream_count = 1
-        """So many streams of the answer are read side by side. They share the memory for readers."""
+        """The number of result streams that are read side by side. They share the memory for readers."""
         self._asked: dict[int, list[tuple[Node, GroupId]]] = {}
         """The members on other nodes that may have a reader of this query open, by the id in its request."""
 
     def is_local(self, group: GroupId) -> bool:
-        """True if the query reads the series of a data group on this node."""
+        """Tell whether the query reads the series of a data group on this node."""
         return self.members.find(group) is not None
 
     async def open_reader(self, member: Node, request: RowsRequest) -> RowsPage:
@@ -225,7 +228,10 @@ class Sources:
         return found
 
     def summary_hour(self, series: KnownSeries, first: int, last: int) -> int | None:
-        """The length of an hour in the summaries. None if this node knows that none answer for a series in a range."""
+        """Return the length of an hour in the summaries, in timestamp units.
+
+        Returns None if this node knows that no summary covers the series from `first` to `last`.
+        """
         if not self.is_local(series.group):
             return hour_length(StoreSettings(precision=self.context.precision))
         store = self._member(series.group).store
@@ -254,7 +260,7 @@ class Sources:
             wanted = wanted[len(found.series) :]
 
     def last_point(self, series: KnownSeries, first: int, last: int) -> tuple[int, Value] | None:
-        """The last point of a series of this node between two times, both included."""
+        """Return the last point of a local series from `first` to `last` inclusive, or None."""
         member = self._member(series.group)
         found = member.store.reads.last_point(series.path, series.data_type, first, last)
         check_held(member, slots_here(self.node, member, series.path))

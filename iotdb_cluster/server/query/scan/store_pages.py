@@ -1,4 +1,4 @@
-"""Reads one page of a scan from a store, and spends next to nothing on the devices that have no rows in its times."""
+"""Reads one page of a scan from a store, and spends almost no time on devices without rows in the scan's range."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,13 +17,13 @@ from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.devices import DeviceScan
 
 MANY_DEVICES = 256
-"""From this number on, it pays to look for devices without rows first."""
+"""The number of devices from which it pays to look for devices without rows first."""
 
 
 def page_of_store(
     store: GroupStore, database: str, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]
 ) -> DevicePage:
-    """The first page of a scan whose devices lie in one database. `check` may stop it between two chunks."""
+    """Read the first page of a scan whose devices lie in one database. `check` may stop the read between chunks."""
 
     def page_of(own: DeviceScan) -> DevicePage:
         scanner = store.reads.scanner(own, check)

@@ -18,14 +18,14 @@ from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
 
 BATCH_CELLS = 1 << 18
-"""The size of a page. A batch has at most twice as many cells."""
+"""The size of a page in cells. A batch has at most twice as many cells."""
 
 _FIRST_OFFER = 2_048
 SMALL_OFFER = 16
-"""The devices of the first batch after a long device, or if LIMIT may need only few."""
+"""The number of devices in the first batch after a device that was too large, or if LIMIT may need only a few."""
 _GROWTH = 8
 _PLANNED_SHARE = 0.9
-"""A batch is planned to be so full. If it overflows, its last device is read twice."""
+"""How full a batch is planned to be. If it overflows, its last device is read twice."""
 
 
 class Offers:
@@ -33,18 +33,21 @@ class Offers:
 
     def __init__(self) -> None:
         self.count = _FIRST_OFFER
-        """With 0, the next device must be read alone."""
+        """The number of devices to offer to the next batch. 0 means that the next device must be read alone."""
         self._skipped_count = 1
 
     def note(self, device_count: int, share: float) -> None:
-        """So many devices have filled this share of a batch."""
+        """Adjust the next offer, given that `device_count` devices have filled `share` of the last batch."""
         growth = _PLANNED_SHARE / max(share, _PLANNED_SHARE / _GROWTH)
         self.count = min(SCAN_MAX_DEVICES, max(1, int(growth * device_count))) if device_count else 0
         if device_count:
             self._skipped_count = 1
 
     def skip(self) -> int:
-        """The number of devices to read alone. The next ones are probably long, too, so each failure doubles it."""
+        """Return how many devices to read alone after a device was too large for a batch.
+
+        The next devices are probably large, too, so each failure doubles the number.
+        """
         count = self._skipped_count
         self._skipped_count *= 2
         self.count = SMALL_OFFER
@@ -53,13 +56,16 @@ class Offers:
 
 class WholeDevices(NamedTuple):
     device_count: int
-    """So many of the first devices were read. 0 if the first one alone exceeds a page."""
+    """How many of the first devices were read. 0 if the first one alone exceeds a page."""
     pages: Sequence[tuple[Positions, DevicePage]]
-    """Each page begins with all rows of the devices at these positions. The rest of it does not count."""
+    """Pairs of device positions and a page that begins with all rows of these devices.
+
+    The rest of it does not count.
+    """
 
     @property
     def share(self) -> float:
-        """The part of a page that the rows of the devices would fill."""
+        """Return the fraction of a page that the rows of the devices would fill."""
         cells = [int(page.counts[: len(devices)].sum()) * (1 + len(page.columns)) for devices, page in self.pages]
         return sum(cells) / BATCH_CELLS
 
@@ -67,7 +73,9 @@ class WholeDevices(NamedTuple):
 async def read_whole_devices(
     finder: RouteFinder, devices: Sequence[str], scans: Sequence[DeviceScan], scan_of: Positions
 ) -> WholeDevices:
-    """`scan_of` tells for each device which of the `scans` reads it. Their own devices are ignored.
+    """Read all rows of as many of the first `devices` as fit into a batch.
+
+    `scan_of` tells for each device which of the `scans` reads it. The device lists of the scans are ignored.
 
     All rows of a device come from one page, and so from one state of its store.
     """
@@ -97,7 +105,7 @@ async def read_whole_devices(
 
 
 def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> RowsByDevice:
-    """The rows of the devices at some positions of a page, with some of its columns."""
+    """Return the rows of the devices at some positions of a page, with the columns named by `keys`."""
     counts = page.counts[devices].astype(np.int64)
     is_prefix = devices[-1] == len(devices) - 1
     chosen = slice(int(counts.sum())) if is_prefix else ranges(page.counts.cumsum()[devices] - counts, counts)

@@ -10,7 +10,7 @@ from iotdb_cluster.types.schema import DataType
 TEXT, INT32, INT64 = DataType.TEXT, DataType.INT32, DataType.INT64
 
 Row = Mapping[str, Cell]
-"""All facts that any client gets about one object. A missing fact is null."""
+"""All facts about one listed object that any kind of client gets, by name. A missing fact is null."""
 
 
 class Heading(NamedTuple):
@@ -78,7 +78,7 @@ VERSIONS: Columns = {
 
 
 def count_columns(counted: str, *, by_level: bool) -> Columns:
-    """The columns of COUNT."""
+    """Return the columns of COUNT for each kind of client."""
     data_type = INT32 if counted == "databases" else INT64
     columns: Columns = {
         ClientProtocol.V2020: [Heading("column", "path"), Heading("count", "count", TEXT if by_level else INT32)],
@@ -92,6 +92,6 @@ def count_columns(counted: str, *, by_level: bool) -> Columns:
 
 
 def answer_of(headings: list[Heading], rows: Iterable[Row]) -> Answer:
-    """The facts that these columns show."""
+    """Build a result in which each heading's column shows its fact from each row."""
     cells = [[row.get(heading.fact) for heading in headings] for row in rows]
     return table_answer([(heading.label, heading.data_type) for heading in headings], cells)

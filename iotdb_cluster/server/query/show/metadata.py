@@ -1,4 +1,4 @@
-"""Answers `fetchMetadata` of 2020: the type of a column, matching paths, or the whole tree as JSON."""
+"""Serves IoTDB 0.10's `fetchMetadata` call: the type of a column, matching paths, or the whole tree as JSON."""
 
 import json
 from collections.abc import Callable
@@ -20,12 +20,12 @@ class MetadataQueries:
     """Answers `fetchMetadata`. All errors have code 303, as in IoTDB 0.10."""
 
     def __init__(self, node: NodeParts, context: QueryContext, sees: Callable[[str], bool] | None) -> None:
-        """`sees` tells whether the user sees a path. None: all."""
+        """Create the handler. `sees` tells whether the user may see a path, and None means that all are visible."""
         self._sees = sees or (lambda path: True)
         self._catalog = CatalogReader(node, context)
 
     async def data_type(self, column: str | None) -> DataType:
-        """The type of a series, of `time`, or of `fn(series)`."""
+        """Return the type of a series, of `time`, or of `fn(series)`."""
         if column is None:
             raise MetadataRefused("COLUMN needs a columnPath")
         if column == "time":
@@ -41,13 +41,13 @@ class MetadataQueries:
             raise MetadataRefused(refusal.message) from refusal
 
     async def paths(self, pattern: str | None) -> list[str]:
-        """The full paths that a prefix or pattern matches."""
+        """Return the full paths that a prefix or pattern matches."""
         if pattern is None:
             raise MetadataRefused("ALL_COLUMNS needs a columnPath")
         return [path_text(series.path) for series in await self._matching(stored_path(pattern))]
 
     async def as_json(self) -> str:
-        """The tree of all series and databases."""
+        """Return the tree of all series and databases as JSON, after a heading line."""
         state = await self._catalog.sync_meta()
         tree: dict[str, Any] = {ROOT: {}}
         for database in filter(self._sees, state.databases):
@@ -82,7 +82,7 @@ def _split_function(column: str) -> tuple[Function | None, str]:
 
 
 def _place(tree: dict[str, Any], path: str) -> dict[str, Any]:
-    """The JSON object of a path in the tree. Missing objects are created."""
+    """Return the JSON object of a path in the tree, and create any missing objects on the way."""
     for node in nodes_of(path):
         tree = tree.setdefault(name_of(node), {})
     return tree

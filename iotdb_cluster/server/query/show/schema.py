@@ -1,4 +1,4 @@
-"""SHOW and COUNT of databases, devices and series."""
+"""Implements SHOW and COUNT of databases, devices and series."""
 
 import sys
 from collections import Counter
@@ -50,7 +50,10 @@ _SEARCH_RULES = {
     below: replace(CURRENT, matches_below=below, in_creation_order=True, shows_aliases=False, path_text=str)
     for below in (False, True)
 }
-"""For the searches of points, by `matches_below`. They give stored paths, and accept patterns without series."""
+"""The rules for the queries that look for points, by `matches_below`.
+
+They give stored paths, and accept patterns without series.
+"""
 
 
 class SchemaListing:
@@ -64,7 +67,7 @@ class SchemaListing:
         rules: Rules,
         sees: Callable[[str], bool] | None,
     ) -> None:
-        """`sees` tells whether the user sees a path. None: all."""
+        """Create the listing. `sees` tells whether the user may see a path, and None means that all are visible."""
         self._sees = sees
         self._statement = statement
         self._pattern = statement.patterns[0]
@@ -109,7 +112,10 @@ class SchemaListing:
         return await self._catalog.listings.listed(listing, lambda rows: take(row for row in rows if sees(row.path)))
 
     def _listing(self, kind: Kind, summed_level: int | None) -> Listing:
-        """Without a condition, a data group only finds the rows that are shown, and sums up what is counted."""
+        """Build the `Listing` that the data groups run.
+
+        Without a condition, a data group finds only the rows that are shown, and sums up what is counted.
+        """
         statement, rules = self._statement, self._rules
         listing = Listing(self._pattern, rules.matches_below, kind, rules.in_creation_order or kind is Kind.DEVICE)
         if statement.filter or statement.latest_first or self._sees:
@@ -153,7 +159,10 @@ class SchemaListing:
         }  # fmt: skip
 
     async def _ttls(self) -> Answer:
-        """In 2020 the statement names whole databases, and those without a time to live have a row, too."""
+        """Return the result of SHOW TTL.
+
+        In the 2020 dialect the statement names whole databases, and those without a time to live have a row, too.
+        """
         state, named = await self._catalog.sync_meta(), self._statement.patterns
         is_2020, ttls = self._protocol is ClientProtocol.V2020, dict(state.ttls.entries)
         wanted = [Pattern.of_statement(each) for each in named if not is_2020 or ANY_NODES in each]
@@ -243,7 +252,7 @@ class SchemaListing:
         return await self._listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
 
     async def _devices_between(self, first: int, last: int) -> list[Listed]:
-        """The matching devices that have a point in a range of times, in the order of their listing."""
+        """Return the matching devices that have a point from `first` to `last`, in the order of their listing."""
         finder, pattern = self._catalog.finder, f"{self._pattern}.*"
         criteria = ClassCriteria((pattern,), _SEARCH_RULES[self._rules.matches_below], ignores_series=True)
         classes = await find_classes(finder, criteria)
@@ -264,7 +273,7 @@ class SchemaListing:
         }
 
     async def _last_times(self, pattern: str, condition: Expression | None = None) -> dict[str, int]:
-        """The time of the last point of each matching series, or of the last one at the times of a condition."""
+        """Return the timestamp of each matching series' last point, among the points that meet `condition`."""
         planner = QueryPlanner(self._node, self._context, _SEARCH_RULES[self._rules.matches_below])
         path = Path(pattern.partition(".")[2] or ANY_NODES)
         if condition is not None and not push_down(condition, {}, CURRENT)[1]:
@@ -278,7 +287,7 @@ class SchemaListing:
         return times
 
     async def _max_times(self, planner: QueryPlanner, path: Path, condition: Expression) -> dict[str, int]:
-        """`_last_times` for a condition that SELECT LAST refuses, such as `time % 2 = 0`. It reads all points."""
+        """Compute `_last_times` from all points, for a condition that SELECT LAST refuses, such as `time % 2 = 0`."""
         last = Call("max_time", (path,), written="max_time")
         bound = await planner.bound(Query((Item(last),), (ROOT,), where=condition))
         if not bound.scopes:
@@ -295,7 +304,7 @@ class SchemaListing:
     # ---- nodes of the tree
 
     async def _tree(self, listing: Listing) -> dict[tuple[str, ...], str]:
-        """The type of each listed node, and of all databases and their parents."""
+        """Return the node type of each listed node, and of all databases and their parents."""
         # A device of one data group may be an inner node in another one. The greater kind counts.
         rows = await self._listed(listing, lambda rows: sorted(rows, key=lambda row: row.kind))
         kinds = {nodes_of(row.path): _TYPES[row.kind] for row in rows}
@@ -334,7 +343,7 @@ class SchemaListing:
 
 
 def _totals(level: int, rows: Iterable[Listed]) -> Counter[str]:
-    """The matches at and below each node of a level."""
+    """Count the matches at and below each node of a level."""
     totals = Counter[str]()
     for row in rows:
         if len(nodes := nodes_of(row.path)) > level:

@@ -1,4 +1,4 @@
-"""The rows of SHOW TIMESERIES: one series at a time, or a device and a column at a time."""
+"""Builds the rows of SHOW TIMESERIES, either one series at a time, or for whole devices a column at a time."""
 
 import json
 from collections.abc import Sequence
@@ -42,7 +42,7 @@ class SeriesRows:
         }
 
     def of_runs(self, headings: Sequence[Heading], runs: Sequence[Listed]) -> Rows:
-        """The rows of all series in some runs. Similar devices differ only in their paths and tags."""
+        """Return the rows of all series in some runs. Similar devices differ only in their paths and tags."""
         shared: list[Row] = []
         names: list[bytes] = []
         starts: dict[tuple[int, str | None], int] = {}
@@ -74,7 +74,10 @@ class SeriesRows:
         return _labels(self._state.tag_keys.with_tags(schema), TAG)
 
     def _tags_of(self, run: Listed) -> list[str | None]:
-        """The series of a device mostly have the same properties, and then the same tags."""
+        """Return the tags of each series in a run.
+
+        They are computed once for each set of properties, because the series of a device mostly share theirs.
+        """
         known: dict[Properties, str | None] = {}
         for each in run.run:
             if each.props not in known:
@@ -83,7 +86,7 @@ class SeriesRows:
 
 
 def _labels(schema: TimeseriesSchema, kind: str) -> str | None:
-    """The tags or attributes of a series as JSON. None if it has none."""
+    """Return the tags or attributes of a series as JSON, or None if it has none."""
     found = {key.removeprefix(kind): value for key, value in schema.props if key.startswith(kind)}
     if not found:
         return None

@@ -1,4 +1,4 @@
-"""SHOW for the cluster and for this node."""
+"""Implements the SHOW statements about the cluster and about this node."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
@@ -17,7 +17,7 @@ from iotdb_cluster.version import CURRENT_INTERFACE_VERSION, INTERFACE_VERSION, 
 ALIVE_TIMEOUT_MS = 1_000
 
 _ADDRESS = (("RpcAddress", TEXT), ("RpcPort", INT32))
-"""Java clients ask for the addresses regularly, and use them when their node fails."""
+"""The columns of a node's client address. Java clients ask for these regularly, and use them when their node fails."""
 _DATA_NODES = (("NodeID", INT32), ("Status", TEXT), *_ADDRESS, ("DataRegionNum", INT32), ("SchemaRegionNum", INT32))
 _CLUSTER = (("NodeID", INT32), ("NodeType", TEXT), ("Status", TEXT), ("InternalAddress", TEXT), ("InternalPort", INT32))
 _REGIONS = (
@@ -29,7 +29,7 @@ _NEVER_EXIST = {
     "triggers": ("TriggerName", "Event", "Type", "State", "PathPattern", "ClassName", "NodeID"),
     "device templates": ("TemplateName",),
 }  # fmt: skip
-"""Other objects of Apache IoTDB. Nobody can create them here, but tools may ask for a list."""
+"""The columns for listing objects of Apache IoTDB that cannot be created here. Tools may still ask for a list."""
 
 
 class _Member(NamedTuple):
@@ -40,7 +40,7 @@ class _Member(NamedTuple):
 
 
 async def show_server(what: str, node: NodeParts, dialect: ClientProtocol, user: str) -> Answer:
-    """The answer to a `ShowInfo`."""
+    """Return the result of a `ShowInfo` statement, whose subject is `what`."""
     settings = node.context.settings
     match what:
         case "version":
@@ -76,7 +76,7 @@ async def show_server(what: str, node: NodeParts, dialect: ClientProtocol, user:
 
 
 async def show_regions(node: NodeParts, databases: Mapping[str, str]) -> Answer:
-    """A row for each replica of each region. `databases` has the text of each path."""
+    """Return a row for each replica of each region. `databases` maps each path to the form that the client sees."""
     members = await _all_members(node)
     size_of, table = node.cluster.ready_state().placement.bytes_in, node.cluster.ready_table()
     rows = [

@@ -1,4 +1,4 @@
-"""Answers long ranges from summaries, without opening their data files (docs/internals/reads.md, "Long ranges")."""
+"""Aggregates long ranges from summaries, without opening data files (docs/internals/reads.md, "Long ranges")."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -23,7 +23,7 @@ _SIZE_OF_A_BATCH = 4 * BATCH_RUNS
 
 
 class Answer(NamedTuple):
-    """The ascending spans for which a summary answers: with its hours, or else with its totals."""
+    """The ascending time ranges that a summary can serve, either from its hours (`by_hour`) or from its totals."""
 
     spans: Sequence[Span]
     by_hour: bool
@@ -33,7 +33,10 @@ _NO_ANSWER = Answer((), by_hour=False)
 
 
 def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Answer:
-    """Each run of the summary lies either within one of the spans and one window, or outside of all spans."""
+    """Find the time ranges from `first` to `last` that a summary can serve for the windows of `grid`.
+
+    Each run of the summary lies either within one of these ranges and one window, or outside of all the ranges.
+    """
     index = visible.summary.index
     low, high = index.min_time, index.max_time
     known = spans_without(visible.unknown, max(first, index.first), min(last, index.last))
@@ -52,9 +55,9 @@ def answer_of(visible: VisibleSummary, first: int, last: int, grid: Grid) -> Ans
 
 
 class SummaryAggregator:
-    """Fills the tables of a page in order of time: from summaries, and with `add_files` where these cannot answer.
+    """Fills the tables of a page in order of time: from summaries, and with `add_files` where no summary can serve.
 
-    Data files take far longer. So the page ends once it has read as many as one file batch has.
+    Data files take far longer than summaries. So the page ends once it has read as many files as one batch has.
     """
 
     def __init__(
@@ -69,18 +72,21 @@ class SummaryAggregator:
         self._add_files = add_files
         self._batch = _RunBatch(tables, grid)
         self._next_time = reader.first
-        """The tables and the batch have all points before this time, and no others."""
+        """The first timestamp that is not added yet.
+
+        The tables and the batch have all earlier points, and no others.
+        """
         self._files_left = reader.batch_files
 
     def fill(self) -> int:
-        """Returns the last time that the tables have."""
+        """Fill the tables, and return the last timestamp that they cover."""
         if all(map(self._add_summary, self._reader.summaries)):
             self._add_files_until(self._reader.last)
         self._batch.finish()
         return self._next_time - 1
 
     def _add_summary(self, summary: Summary) -> bool:
-        """Go on through the times of a summary. False if the page ends within them."""
+        """Add the time range of a summary, using data files where needed. Return False if the page ends within it."""
         visible = self._reader.visible(summary)
         answer = _NO_ANSWER if visible is None else answer_of(visible, self._next_time, self._reader.last, self._grid)
         if visible is None or not answer.spans:
@@ -96,7 +102,7 @@ class SummaryAggregator:
         return len(reached) == len(answer.spans)
 
     def _add_files_until(self, last: int) -> bool:
-        """False if the page ends before that time."""
+        """Add the points up to `last` from data files. Return False if the page ends before that timestamp."""
         for file_batch in self._reader.walk(self._next_time, last):
             if self._files_left <= 0:
                 return False

@@ -1,6 +1,6 @@
-"""Computes summaries, by the same aggregation as a query with windows of an hour.
+"""Computes summaries, by the same aggregation as a query with windows of one hour.
 
-So it decodes only the points for which the files have no statistics, and it counts a replaced point once.
+So only the points for which the files have no statistics are decoded, and an overwritten point counts once.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -77,9 +77,10 @@ def _fill(
     grid: Grid,
     check: Callable[[], None],
 ) -> bool:
-    """Add the points of a span to the tables. False if several files may have the same point.
+    """Add the points of a span to the tables, and return whether the rows were counted.
 
-    The rows are then not counted. Those that only the bands of a device share are merged, and count once.
+    Rows are not counted if several files may have the same point. Rows that only the bands of a device share are
+    merged, and count once.
     """
     row_target = reader.timeline.files.settings.piece_cells
     counts_rows = True
@@ -99,7 +100,7 @@ def _fill(
 
 
 def _distinct_rows(reader: DatabaseReader, parts: Positions, row_target: int) -> Iterator[DeviceRows]:
-    """Each device and time of some parts of files once, without values."""
+    """Yield each pair of device and timestamp in some parts of files once, as rows without values."""
     parts = parts[np.argsort(parts[:, FIRST])]
     for device, own in equal_numbers(parts[:, DEVICE]):
         for times in filter(len, _distinct_times(reader.chunks(parts[own]), row_target)):
@@ -107,7 +108,10 @@ def _distinct_rows(reader: DatabaseReader, parts: Positions, row_target: int) ->
 
 
 def _distinct_times(chunks: Iterable[Chunk], row_target: int) -> Iterator[Times]:
-    """Each chunk has one part, and their first times ascend. So the times before the next chunk are complete."""
+    """Yield the distinct timestamps of some chunks in ascending batches.
+
+    Each chunk has one part, and their first timestamps ascend. So all timestamps before the next chunk are complete.
+    """
     waiting: list[Times] = []
     missing_rows = row_target
     for chunk in chunks:
@@ -132,7 +136,7 @@ def _sorted_once(arrays: Sequence[Times]) -> Times:
 
 
 def _stored_series(indexes: Iterable[FileIndex], check: Callable[[], None]) -> StoredSeries:
-    """The series with a value in some files."""
+    """Return the series that have a value in any of the files with these indexes."""
     devices_of: dict[ColumnKey, set[str]] = {}
     seen: set[tuple[tuple[ColumnKey, ...], tuple[str, ...]]] = set()
     for index in indexes:
@@ -176,7 +180,7 @@ class _ColumnTable:
 
     @property
     def filled_hours(self) -> int:
-        """The hours with a point, summed over all series."""
+        """Return the number of hours with a point, summed over all series."""
         return int(np.count_nonzero(self._hours.count))
 
     def hours(self) -> RunStatistics:
@@ -184,7 +188,10 @@ class _ColumnTable:
         return self._stored(found._replace(runs=found.runs // self._hour_count))
 
     def totals(self) -> RunStatistics:
-        """Call it only once."""
+        """Return the totals of each series over all hours.
+
+        Call this only once, because it adds the hours to a table.
+        """
         found = self._runs_of(self._hours)
         self._totals.add(found.runs // self._hour_count, np.zeros(len(found.runs), np.int64), found)
         return self._stored(self._runs_of(self._totals))
@@ -196,7 +203,10 @@ class _ColumnTable:
         return RunStatistics(bins, table.count[bins], first, last, partials)
 
     def _stored(self, found: RunStatistics) -> RunStatistics:
-        """Runs as a summary has them, given the position of each one's series in this column."""
+        """Convert runs to the form that a summary stores.
+
+        `found.runs` has each run's series position in this column.
+        """
         zeros = np.zeros(len(found.runs), np.int64)
         partials = {name: as_integers(found.partials.get(name, zeros)) for name in HOUR_PARTIALS}
         return found._replace(runs=self._numbers[found.runs], partials=partials)

@@ -1,6 +1,7 @@
-"""Reads the summaries of a view, and tells at which times they are not the whole truth.
+"""Reads the summaries of a view, and finds the time ranges in which they differ from the visible points.
 
-A summary describes the points of its files. It knows nothing of deletions, of points in memory, or of widenings.
+A summary describes the points of its files. It knows nothing of deletions, of points in memory, or of series whose type
+was widened.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -27,19 +28,19 @@ from iotdb_cluster.types.spans import Span
 
 @dataclass(frozen=True, slots=True)
 class _Matches:
-    """The stored series that have the points of wanted ones."""
+    """The series in a summary that hold the points of the wanted series."""
 
     numbers: Positions
     wanted: Positions
-    """For each, its position among the wanted series."""
+    """The position of each match among the wanted series."""
     needs_doubles: Mask
-    """For each, true if it has integers, and its series was widened to DOUBLE since."""
+    """True for each match that has integers, although its series has since been widened to DOUBLE."""
     has_twins: bool
     """True if a series is stored in two types. Its points may then replace each other."""
 
 
 class _WantedSeries:
-    """Series whose devices are those of the reader, by position."""
+    """The series that a scan wants from summaries. Their devices are given as positions in the reader."""
 
     def __init__(self, pages: PageReader, table: SeriesTable, places: Positions) -> None:
         self.table = table
@@ -47,7 +48,10 @@ class _WantedSeries:
         self._device_count = len(pages.reader.devices)
         self._widened = pages.reader.widened
         self._last_matches: tuple[tuple[bytes, int], _Matches] | None = None
-        """Consecutive summaries mostly have the same series."""
+        """The matches in the previous summary.
+
+        They are kept because consecutive summaries mostly have the same series.
+        """
 
     def matches_in(self, summary: Summary) -> _Matches:
         if self._last_matches is None or self._last_matches[0] != summary.index.series_key:
@@ -70,7 +74,10 @@ class _WantedSeries:
         return _Matches(numbers[is_own], wanted, needs_doubles[is_own], bool((wanted[1:] == wanted[:-1]).any()))
 
     def most_points(self, summary: Summary, is_counted: Sequence[bool]) -> Positions:
-        """For each device of the reader, the points of its longest stored series. `is_counted` chooses the keys."""
+        """Return, for each device of the reader, the point count of its longest series in a summary.
+
+        `is_counted` selects the column keys that are considered.
+        """
         matches = self.matches_in(summary)
         device_of = np.empty(summary.index.series_count, np.int64)
         device_of[matches.numbers] = self.devices[matches.wanted]
@@ -86,7 +93,10 @@ class _WantedSeries:
 
 
 class SummaryRuns(NamedTuple):
-    """Runs of any columns, with the position of the device of each. `found.runs` has the position of its key."""
+    """Runs of a summary from any columns.
+
+    `devices` has each run's device position, and `found.runs` its key position.
+    """
 
     keys: Sequence[ColumnKey]
     devices: Positions
@@ -104,11 +114,14 @@ class VisibleSummary:
     _series: _WantedSeries
     _matches: _Matches
     _is_deleted: Mask
-    """True for the wanted series whose points here are all deleted."""
+    """True for the wanted series whose points in this summary are all deleted."""
     _make_rows: bool
 
     def runs(self, names: Collection[str], *, by_hour: bool) -> SummaryRuns:
-        """The partial aggregates are integers, as in `SummaryContent`, for the present type of each series."""
+        """Return the runs of the wanted series that are not deleted, with the partial aggregates in `names`.
+
+        These are encoded as integers, as in `SummaryContent`, for the present type of each series.
+        """
         matches, table = self._matches, self._series.table
         (kept,) = (~self._is_deleted[matches.wanted]).nonzero()
         found = self.summary.runs(matches.numbers[kept], names, by_hour=by_hour)
@@ -141,7 +154,7 @@ class SummaryReader:
         self.summaries = self._coverage.between(first, last)
 
     def visible(self, summary: Summary) -> VisibleSummary | None:
-        """One of `summaries`, or None if it can answer for no time."""
+        """Return one of `summaries` as this reader sees it, or None if it cannot serve any time range."""
         self._pages.check()
         index = summary.index
         deletions = _Deletions(self._pages, self._places, summary)
@@ -159,7 +172,7 @@ class SummaryReader:
         return VisibleSummary(summary, unknown, series, matches, is_deleted, make_rows)
 
     def _keeps_rows(self, summary: Summary, deletions: "_Deletions") -> bool:
-        """True if deletions of single series remove no row, because another series has a point in each one."""
+        """Tell whether deletions of single series remove no row, because another series has a point in each row."""
         deleted = deletions.single_measurements
         if not deleted:
             return True
@@ -176,7 +189,7 @@ class SummaryReader:
         return has_full_series(chosen) or has_full_series(self._readable)
 
     def walk(self, first: int, last: int) -> Iterator[FileBatch]:
-        """The batches of data files for times at which no summary answers."""
+        """Return the batches of data files for a time range that no summary serves."""
         return self._reader.walk(first, last, partial(self._reader.rows_of, self._places))
 
     @property
@@ -231,14 +244,14 @@ class _Deletions:
 
     @property
     def devices_with_single_series(self) -> Positions:
-        """The devices of which single series are deleted. There must be some."""
+        """Return the devices in which single series are deleted. There must be at least one deletion."""
         return np.concatenate([self._places[hits.places[hits.measurements != ALL_MEASUREMENTS]] for hits in self._hits])
 
     def effects_on(self, series: _WantedSeries) -> tuple[Mask, list[Span]]:
-        """True for the series that have lost all their points here, and the spans in which others may have lost some.
+        """Return a mask of the series whose points here are all deleted, and the spans where others may lack some.
 
-        A file that has applied a deletion may have newer points at its times. So only a deletion that no file has
-        applied removes a series for certain.
+        A file that has applied a deletion may have newer points in the deleted range. So only a deletion that no file
+        has applied removes a series for certain.
         """
         is_deleted = np.zeros(len(series.table), np.bool_)
         spans: set[Span] = set()

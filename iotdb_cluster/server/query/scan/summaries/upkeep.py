@@ -15,7 +15,7 @@ from iotdb_cluster.storage.timeseries.summaries.planning import next_span, unfol
 log = structlog.get_logger()
 
 Attempt = Callable[[Sequence[DataFile]], AbstractContextManager[object]]
-"""Gives the context in which a summary of these files is computed; see `OptionalJobs`."""
+"""A function that returns the context in which a summary of the given files is computed. See `OptionalJobs`."""
 
 
 def write_next_summary(
@@ -25,10 +25,10 @@ def write_next_summary(
     attempt: Attempt = nullcontext,
     postponed: Collection[str] = (),
 ) -> bool:
-    """Compute one summary that is missing or outdated. False if there is none, or no room for it.
+    """Compute one summary that is missing or outdated. Return False if there is none, or no disk space for it.
 
-    It needs no job of the store, so flushes and compactions go on meanwhile. `check` may stop it by an exception.
-    Spans with a `postponed` file wait.
+    This does not run as a job of the store, so flushes and compactions go on meanwhile. `check` may stop the work by
+    raising an exception. Spans that contain a `postponed` file are left for later.
     """
     databases = store.schema.databases()
     store.summaries.keep_only(databases)
@@ -36,7 +36,7 @@ def write_next_summary(
 
 
 def unsummarized_files(store: GroupStore) -> int:
-    """About how many data files of a store wait for a summary."""
+    """Estimate how many data files of a store are waiting for a summary."""
     count = 0
     for database in store.schema.databases():
         with store.reads.pinned_files(database) as (files, _):
@@ -45,7 +45,7 @@ def unsummarized_files(store: GroupStore) -> int:
 
 
 def unfolded_files(store: GroupStore) -> int:
-    """How many data files of a store wait for compaction to finish with their partition."""
+    """Count the data files of a store that are waiting for compaction to finish with their partition."""
     count = 0
     for database in store.schema.databases():
         with store.reads.pinned_files(database) as (files, _):
