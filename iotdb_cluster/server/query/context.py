@@ -33,31 +33,34 @@ A page is joined, packed and framed, and these steps make copies.
 
 
 class QueryEnded(RequestError):
-    """The query was cancelled or closed while it ran."""
+    """The error for a query that was cancelled or closed while it ran."""
 
     code = StatusCode.EXECUTE_STATEMENT_ERROR
 
 
 class QueryKilled(QueryEnded):
-    """KILL QUERY stopped the query."""
+    """The error for a query that KILL QUERY has stopped."""
 
     def __init__(self) -> None:
         super().__init__(QUERY_KILLED)
 
 
 class QueryTooLong(RequestError):
-    """A call for rows took longer than `query_timeout_ms`."""
+    """The error for a call for rows that took longer than `query_timeout_ms`."""
 
     code = StatusCode.TIME_OUT
     kind = ErrorKind.QUERY_TIMED_OUT
 
 
 class QueryTooLarge(RequestError):
-    """The query needs more memory than `query_memory_limit_mb`, or than the machine has left."""
+    """The error for a query that needs more memory than `query_memory_limit_mb`, or than the machine has left."""
 
 
 class BatchTooLarge(Exception):
-    """The strings in a batch of results are too long. The code that began the batch computes it in parts instead."""
+    """A signal that the strings in a batch of results are too long.
+
+    The code that began the batch then computes it in parts.
+    """
 
 
 @dataclass(slots=True)
@@ -259,8 +262,7 @@ class QueryContext:
         )
 
     def _check_machine(self, others: LargeQueries, *, is_growing: bool) -> None:
-        """Report this query's memory use, and raise `QueryTooLarge` if it has grown while the machine is short of
-        memory.
+        """Report this query's memory use, and raise `QueryTooLarge` if it grows while the machine is short of memory.
 
         Each query has its own limit, but many at once could take all memory, and the kernel would kill the node.
         """

@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.rows import Rows
 
 
 class NoSuchQuery(RequestError):
-    """The session has no open query with this id."""
+    """The error for a query id that is not open in the session."""
 
 
 class OpenQuery:

@@ -43,7 +43,10 @@ _NOTABLE_TAIL = 0.1
 
 
 class PointRefused(Exception):
-    """A series has a point that the function cannot accept. `row` is its row in the table, and the message says why."""
+    """The error for a series with a point that the function cannot accept.
+
+    `row` is the row of the series in the table, and the message says why.
+    """
 
     def __init__(self, row: int, reason: str) -> None:
         super().__init__(reason)

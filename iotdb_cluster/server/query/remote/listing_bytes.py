@@ -1,4 +1,4 @@
-"""Encodes listings of the schema and their rows for other nodes. This encoding exists since format 4."""
+"""Encodes listings of the schema and their rows for other nodes. Available since format 4."""
 
 from collections.abc import Iterable, Sequence
 

@@ -1,1 +1,1 @@
-"""Answers SHOW, COUNT and `fetchMetadata`."""
+"""Implements SHOW, COUNT and `fetchMetadata`."""

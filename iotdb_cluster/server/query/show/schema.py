@@ -57,7 +57,10 @@ They give stored paths, and accept patterns without series.
 
 
 class SchemaListing:
-    """Answers one `Show`. The rules say what a pattern matches, and which columns the client gets."""
+    """Computes the result of one `Show` statement.
+
+    The rules say what a pattern matches, and which columns the client gets.
+    """
 
     def __init__(
         self,
