@@ -30,13 +30,13 @@ from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.processes.sql_process import ARROW_OPTION, TLS_REQUEST
 
 LOGIN_TIMEOUT_S = 60.0
-"""The first login waits until the process behind the port has started."""
+"""The time limit of a login. The first login waits until the process behind the port has started."""
 MESSAGE_MAX_BYTES = 64 << 20
 POLL_S = 0.25
 
 
 def _oid_of(value: str | float | None) -> int:
-    """0 leaves the type to the place of the parameter."""
+    """Return the type oid to declare for a parameter value. 0 lets the server infer the type from the query."""
     if isinstance(value, bool):
         return BOOL.oid
     if isinstance(value, int) and abs(value) < 2**63:
@@ -45,16 +45,17 @@ def _oid_of(value: str | float | None) -> int:
 
 
 class ArrowClient:
-    """A context manager. All methods raise `PgError`.
+    """A connection to the PostgreSQL port that gets results in Arrow's format. All methods raise `PgError`.
 
-    While it waits, it asks `is_abandoned` regularly, and gives up if that is true. The query ends with the connection.
+    Use it as a context manager. While it waits, it calls `is_abandoned` regularly, and gives up if that returns true.
+    Closing the connection ends the query.
     """
 
     def __init__(self, address: Address, is_abandoned: Callable[[], bool] = lambda: False) -> None:
         self._address = address
         self._is_abandoned = is_abandoned
         self.warnings: list[str] = []
-        """Those that the port has sent so far."""
+        """The warnings that the port has sent so far."""
         with self._as_pg_errors():
             stream = Stream(dial(address, LOGIN_TIMEOUT_S))
             stream.tune()
@@ -67,7 +68,7 @@ class ArrowClient:
         self._channel.stream.close()
 
     def log_in(self, user: str, password: str, options: Mapping[str, str], tls: Tls | None) -> None:
-        """`options` are those of the startup message, such as `database` and `timezone`."""
+        """Log in with a password. `options` go into the startup message, such as `database` and `timezone`."""
         ends_at_s = time.monotonic() + LOGIN_TIMEOUT_S
         entries = {**options, "user": user, ARROW_OPTION: "on"}
         with self._as_pg_errors():
@@ -82,9 +83,10 @@ class ArrowClient:
     def query(
         self, sql: str, parameters: Sequence[str | float | None] = ()
     ) -> tuple[pa.Schema, Iterator[pa.RecordBatch]]:
-        """`parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant.
+        """Run a statement, and return the schema and the batches of its result.
 
-        A statement that is no query has no columns.
+        `parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant. A statement
+        that is not a query has no columns.
         """
         if "\0" in sql:
             raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, "the statement has a zero byte")

@@ -1,4 +1,4 @@
-"""Whole messages over one connection, within limits of size and time."""
+"""Sends and receives whole protocol messages over one connection, within limits on size and time."""
 
 import socket
 import ssl
@@ -12,7 +12,7 @@ from iotdb_cluster.protocol.rpc.stream import Stream
 LENGTH_BYTES = 4
 RECEIVE_BYTES = 64 * 1024
 SEND_BYTES = 64 * 1024
-"""Messages are collected until they are this large, or until `flush`."""
+"""The size of the send buffer. Messages are collected until they reach this size, or until `flush`."""
 
 
 class Message(NamedTuple):
@@ -21,9 +21,10 @@ class Message(NamedTuple):
 
 
 class Channel:
-    """For one thread. Raises `ConnectionError` if the other side has ended, and `BlockingIOError` after a deadline.
+    """A buffered connection that carries protocol messages, for use by one thread.
 
-    Deadlines are times of `time.monotonic`. A `PgError` means that the connection cannot continue.
+    Its methods raise `ConnectionError` if the other side has closed the connection, and `BlockingIOError` after a
+    deadline. Deadlines are values of `time.monotonic`. A `PgError` means that the connection cannot continue.
     """
 
     def __init__(self, stream: Stream, send_timeout_s: float) -> None:
@@ -34,7 +35,10 @@ class Channel:
         self._is_waiting_to_send = False
 
     def wake_up(self) -> None:
-        """End each wait for the other side; from any thread. An error can still be sent, unless sending had stalled."""
+        """Interrupt every wait for the other side.
+
+        Any thread may call this. An error can still be sent afterwards, unless sending had stalled.
+        """
         self._send_timeout_s = 0.0
         self.stream.shut_down(socket.SHUT_RDWR if self._is_waiting_to_send else socket.SHUT_RD)
 
@@ -45,7 +49,7 @@ class Channel:
         self.stream.start_tls(context, host, ends_at_s)
 
     def wait(self, ends_at_s: float) -> None:
-        """Wait until the next message begins. A deadline that passes here loses nothing."""
+        """Wait until the next message begins to arrive. If the deadline passes here, no data is lost."""
         self._fill(1, ends_at_s)
 
     def receive(self, max_bytes: int, ends_at_s: float) -> Message:

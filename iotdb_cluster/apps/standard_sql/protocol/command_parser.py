@@ -27,7 +27,7 @@ _COUNT_MAX_DIGITS = 18
 
 
 def parse_statement(text: str, parse_query: Callable[[str], Query]) -> Statement:
-    """`text` is one statement, without a semicolon. Raises `PgError`."""
+    """Parse one statement, without its semicolon, as a session command or else as a query. Raises `PgError`."""
     return _Parser(text, parse_query).command() or parse_query(text)
 
 
@@ -88,7 +88,10 @@ class _Parser:
         return None
 
     def _transaction_modes(self) -> bool:
-        """True if they ask for a snapshot. The other modes change nothing for a port that only reads."""
+        """Parse the modes of a transaction, and tell whether they ask for a snapshot.
+
+        The other modes change nothing for a read-only port.
+        """
         wants_snapshot = False
         while self._peek() is not None:
             if self._accept("isolation level repeatable read", "isolation level serializable"):
@@ -156,7 +159,7 @@ class _Parser:
         return count
 
     def _copy(self) -> Command | None:
-        """None for COPY FROM and for a file, which the engine refuses like any write."""
+        """Parse `COPY ... TO STDOUT`. Returns None for COPY FROM or a file, which the engine refuses like any write."""
         if self._is_next("("):
             query = self._in_parentheses()
         else:
@@ -178,7 +181,7 @@ class _Parser:
         return self._text[opening.end : token.start]
 
     def _copy_options(self) -> dict[str, str]:
-        """Both `WITH (FORMAT csv, HEADER true)` and the older `WITH CSV HEADER`."""
+        """Parse the options of COPY, written as `WITH (FORMAT csv, HEADER true)` or the older `WITH CSV HEADER`."""
         self._accept("with")
         is_list, options = self._accept("(") is not None, {}
         while self._peek() is not None and not self._is_next(")"):
@@ -206,7 +209,7 @@ class _Parser:
         return self._ahead[distance] if distance < len(self._ahead) else None
 
     def _take(self, *kinds: Kind) -> Token:
-        """The next token, which must be of one of the `kinds`, if there are any."""
+        """Consume and return the next token. If `kinds` are given, the token must be of one of them."""
         token = self._peek()
         if token is None or (kinds and token.kind not in kinds):
             raise self._syntax_error()
@@ -220,7 +223,7 @@ class _Parser:
         return True
 
     def _accept(self, *phrases: str) -> str | None:
-        """Take the first of the phrases that comes next, and return it."""
+        """Consume and return the first of the phrases that matches the next tokens, or return None."""
         found = next(filter(self._is_next, phrases), None)
         if found is not None:
             del self._ahead[: len(found.split())]

@@ -45,14 +45,14 @@ class RollbackTo:
 class Set:
     name: str
     values: tuple[str, ...] | None
-    """None for DEFAULT."""
+    """The new values, or None for DEFAULT."""
     is_local: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Reset:
     name: str | None
-    """None for ALL, as in the three commands that follow."""
+    """The variable's name, or None for ALL. None means the same in `Show`, `Close` and `Deallocate`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,14 +88,14 @@ class Declare:
 class Fetch:
     name: str
     count: int | None
-    """None for ALL."""
+    """The number of rows, or None for ALL."""
     only_moves: bool
 
 
 @dataclass(frozen=True, slots=True)
 class CopyFormat:
     name: str
-    """`text`, `csv` or `binary`."""
+    """The name of the format: `text`, `csv` or `binary`."""
     delimiter: str
     null: str
     has_header: bool
@@ -109,7 +109,7 @@ class CopyOut:
 
 @dataclass(frozen=True, slots=True)
 class NoEffect:
-    """Connection pools send these to undo things that this port does not have."""
+    """A command that does nothing. Connection pools send these to undo things that this port does not have."""
 
     tag: str
 

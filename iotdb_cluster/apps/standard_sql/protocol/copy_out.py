@@ -19,7 +19,7 @@ _MESSAGE_HEAD_BYTES = 1 + _LENGTH_BYTES
 
 
 def copy_response(column_count: int, form: CopyFormat) -> bytes:
-    """The body of the message that begins the copy."""
+    """Return the body of the CopyOutResponse message, which begins the copy."""
     is_binary = form.name == "binary"
     return struct.pack(f"!bH{column_count}h", is_binary, column_count, *[is_binary] * column_count)
 
@@ -27,7 +27,7 @@ def copy_response(column_count: int, form: CopyFormat) -> bytes:
 def copy_messages(
     schema: pa.Schema, batches: Iterable[pa.RecordBatch], form: CopyFormat, time_zone: str
 ) -> Iterator[bytes]:
-    """Whole messages, a batch at a time. No batch may be empty."""
+    """Yield the encoded messages of a result, one batch at a time. No batch may be empty."""
     if form.name == "binary":
         yield from _binary_messages(batches, time_zone)
         return
@@ -38,7 +38,10 @@ def copy_messages(
 
 
 def _binary_messages(batches: Iterable[pa.RecordBatch], time_zone: str) -> Iterator[bytes]:
-    """A row has the layout of a query's row. Drivers look for the header in the message of the first row."""
+    """Yield the messages of a binary COPY, whose rows have the same layout as those of a query.
+
+    The header goes into the message of the first row, where drivers look for it.
+    """
     header = _BINARY_HEADER
     for batch in batches:
         rows = data_rows(batch, [True] * batch.num_columns, time_zone, FromServer.COPY_DATA)
@@ -66,7 +69,7 @@ def _escaped(cells: pa.Array, form: CopyFormat) -> pa.Array:
 
 
 def _quoted(cells: pa.Array, form: CopyFormat) -> pa.Array:
-    """A value that looks like null, or like the end of the data, also gets quotes."""
+    """Quote the CSV cells that need it, including values that look like null or like the end-of-data marker."""
     is_like_null = pc.equal(cells, form.null.encode())
     content = _content_of(cells)
     may_have_syntax = any(character.encode() in content for character in f'"\r\n\\{form.delimiter}')
@@ -78,7 +81,10 @@ def _quoted(cells: pa.Array, form: CopyFormat) -> pa.Array:
 
 
 def _content_of(cells: pa.Array) -> bytes:
-    """Return at least the bytes of all cells. One search in them shows that most columns need no work for each cell."""
+    """Return a buffer that contains at least the bytes of all cells.
+
+    One search in it shows that most columns need no work per cell.
+    """
     return bytes(cells.buffers()[-1] or b"")
 
 

@@ -28,7 +28,7 @@ def exit_process(status: Exit) -> NoReturn:
 
 
 class FailureRun:
-    """Exits after `limit` failures without a success between them."""
+    """Counts consecutive failures, and exits the process when there are `limit` of them."""
 
     def __init__(self, status: Exit, limit: int, exit_process: ExitProcess) -> None:
         self._status = status

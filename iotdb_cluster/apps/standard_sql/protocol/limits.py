@@ -24,18 +24,30 @@ log = structlog.get_logger()
 
 TICK_S = 0.05
 MEMORY_PATIENCE_S = 3.0
-"""The process exits if its memory is still above the limit so long after it has stopped its queries."""
+"""How long the memory may stay above the limit after the queries were stopped, before the process exits."""
 MEMORY_EXIT_FACTOR = 1.25
-"""The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
+"""The multiple of the memory limit at which the process exits at once.
+
+A query does not notice a stop request while it computes a single value.
+"""
 MEMORY_LENT_SHARE = 0.9
-"""No query borrows memory that would take the process beyond this part of its limit."""
+"""The fraction of the process's memory limit beyond which no query may borrow memory."""
 STOP_PATIENCE_S = 2.0
-"""A query that runs on so long after its stop is stuck, and loses its permit. Some functions never look for a stop."""
+"""How long a stopped query may keep running before it counts as stuck and loses its permit.
+
+Some functions never check for a stop request.
+"""
 STUCK_MAX_S = 120.0
-"""Only the end of the process ends a stuck query. That costs all connections, so the query gets time to finish."""
+"""How long a query may be stuck before the process exits, which is the only way to end it.
+
+An exit drops all connections, so the query gets time to finish.
+"""
 FAILED_CHECKS_MAX_COUNT = 20
 SPARE_PERMIT_COUNT = 3
-"""Only light steps get these. So a tool can still log in, and find and stop the queries that have all other permits."""
+"""The number of extra permits that only light steps, such as catalog queries, can get.
+
+With them, a tool can still log in, and find and stop the queries that hold all other permits.
+"""
 
 
 def resident_bytes() -> int:
@@ -96,7 +108,10 @@ class Watchdog:
                 self._watched.remove(guard)
 
     def check(self, now_s: float) -> None:
-        """Raises nothing. Without its checks no limit holds, so the process exits if they keep failing."""
+        """Check all limits once, and never raise.
+
+        Without these checks no limit holds, so the process exits if they keep failing.
+        """
         with self._changed:
             guards = list(self._watched)
         try:
@@ -142,7 +157,7 @@ class Watchdog:
                 guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
 
     def _divide_memory(self, guards: Sequence["QueryGuard"]) -> list[DuckMemory]:
-        """Return the memory of the queries that must stop."""
+        """Redistribute the shared memory, and return the `DuckMemory` of each query that must stop."""
         if not self.settings.pg_share_memory:
             return []
         running = [guard.memory for guard in guards if guard.memory is not None and guard.has_permit]
@@ -177,12 +192,12 @@ class QueryGuard:
         self._interrupt = interrupt
         self._has_client_left = has_client_left
         self._lock = threading.Lock()
-        """Held during an interrupt, so that none arrives late and hits the next statement."""
+        """A lock that is held during an interrupt, so that no interrupt arrives late and hits the next statement."""
         self._reason: PgError | None = None
         self._statement_count = 0
         self._statement_ends_at_s = inf
         self._step_ends_at_s: float | None = None
-        """None between steps."""
+        """The deadline of the running step, or None between steps."""
         self._permit: Permit | None = None
         self._interrupted_at_s = inf
         """When the running step got its first interrupt."""
@@ -192,7 +207,10 @@ class QueryGuard:
         return self._permit is not None
 
     def begin_statement(self, timeout_ms: int) -> None:
-        """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""
+        """Start a statement with this timeout, where 0 means none.
+
+        An earlier stop is forgotten, because a cancel request only concerns the running statement.
+        """
         with self._lock:
             self._reason = None
             self._statement_count += 1
@@ -200,9 +218,9 @@ class QueryGuard:
 
     @contextmanager
     def step(self, *, is_light: bool = False) -> Iterator[None]:
-        """Run one call of the engine. Raises the reason of a stop as a `PgError`.
+        """Run one call of the engine under the limits. If the call is stopped, raise the reason as a `PgError`.
 
-        A query has a permit only during its steps, so a client that reads slowly keeps nobody waiting.
+        A query holds a permit only during its steps, so a client that reads slowly keeps nobody waiting.
         """
         self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
         try:
@@ -216,11 +234,14 @@ class QueryGuard:
                 self._interrupted_at_s = inf
 
     def stop(self, reason: PgError) -> None:
-        """The running statement fails at the next check, or when its next step begins."""
+        """Make the running statement fail at the watchdog's next check, or when its next step begins."""
         self._reason = self._reason or reason
 
     def stop_if_spilled(self, reason: PgError) -> None:
-        """Stop the running statement if it has temporary files. One that begins during the look at them goes on."""
+        """Stop the running statement if it has temporary files.
+
+        A statement that begins during the check is not stopped.
+        """
         count_before = self._statement_count
         has_spilled = self.has_spilled()
         with self._lock:
@@ -246,7 +267,7 @@ class QueryGuard:
                 self._free_permit()
 
     def stopped_for_s(self, now_s: float) -> float:
-        """For how long the running step has ignored its stop."""
+        """Return for how long the running step has ignored its stop request."""
         return max(0.0, now_s - self._interrupted_at_s)
 
     def _check_statement_timeout(self, now_s: float) -> None:
@@ -270,7 +291,7 @@ class QueryGuard:
         return self._watchdog.permits.take(self._user, gives_up=lambda: self._reason is not None)
 
     def _take_light_permit(self) -> Permit | None:
-        """Wait for a spare permit, but take a usual one whenever there is one."""
+        """Wait for a spare permit, but take a regular permit whenever one is free."""
         usual, spare = self._watchdog.permits, self._watchdog.spare_permits
         permit = None
         while permit is None and self._reason is None:

@@ -20,9 +20,12 @@ from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
 
 _DEFAULT_DATABASES = ("postgres", "root")
-"""Tools connect to the first if the user names none. With these names, all databases are on the search path."""
+"""The database names that put all databases on the search path. Tools use `postgres` if the user names none."""
 _NO_VARIABLES = (ARROW_OPTION, *forwarded_for("", ""), "client_encoding")
-"""A client with another encoding is told UTF8 with the variables of its session, and changes to that."""
+"""The startup options that are not applied as session variables.
+
+A client that asks for another encoding is told UTF8 with the variables of its session, and switches to that.
+"""
 _NAMES_SHOWN = 10
 
 
@@ -50,7 +53,11 @@ def open_node_session(
 
 
 def refuse_unconfined(user: str, settings: Settings) -> None:
-    """Without Landlock, a flaw of the engine could give a user the node's files. The main account may read them all."""
+    """Refuse everyone but the main account on a kernel without Landlock, unless `pg_allow_unconfined` is set.
+
+    Without Landlock, a flaw in the engine could give a user the node's files. The main account may read them all
+    anyway.
+    """
     if user != settings.username and not settings.pg_allow_unconfined:
         text = (
             f"only {settings.username} may use this port, because the node's kernel has no Landlock to confine "
@@ -70,7 +77,7 @@ def engine_limits(settings: Settings, spill_directory: Path) -> Limits:
 def open_engine(
     session: InternalSession, request: LoginRequest, listings: ListingCache, workspaces: Workspaces, held: ExitStack
 ) -> tuple[Engine, Variables]:
-    """The engine lasts until `held` closes. Raises `PgError`."""
+    """Create the engine and the variables of a connection. The engine lasts until `held` closes. Raises `PgError`."""
     engine = Engine(session, user=request.user, listings=listings, workspaces=workspaces)
     held.callback(engine.close)
     variables = Variables(engine, request.user, _search_path(request, engine.schemas()))

@@ -72,7 +72,7 @@ class Body:
         return int.from_bytes(self.take(4), signed=True)
 
     def count(self) -> int:
-        """The number of items in the list that follows."""
+        """Read the number of items in the list that follows."""
         return int.from_bytes(self.take(2))
 
     def string(self) -> str:
@@ -81,7 +81,7 @@ class Body:
         return decoded_text(text)
 
     def value(self) -> bytes | None:
-        """Bytes after their length. None stands for NULL."""
+        """Read a value that is prefixed with its length. None stands for NULL."""
         size = self.int32()
         return None if size == -1 else self.take(size)
 
@@ -95,7 +95,7 @@ def decoded_text(data: bytes) -> str:
 
 
 def string(text: str) -> bytes:
-    """A zero byte ends a string, so the text loses its own."""
+    """Encode a string with a terminating zero byte. Zero bytes inside the text are removed."""
     return text.replace("\0", "").encode(errors="replace") + b"\0"
 
 
@@ -104,13 +104,16 @@ def int32(number: int) -> bytes:
 
 
 def error_body(severity: str, state: SqlState, message: str, *, routine: str = "") -> bytes:
-    """The body of an error or a notice. `routine` names PostgreSQL's source of an error; some drivers act on it."""
+    """Return the body of an error or notice message.
+
+    `routine` names the function of PostgreSQL that would raise the error, which some drivers act on.
+    """
     fields = {"S": severity, "V": severity, "C": state.value, "M": message, "R": routine}
     return b"".join(string(letter + text) for letter, text in fields.items() if text) + b"\0"
 
 
 def error_in(body: Body) -> PgError:
-    """The reverse of `error_body`."""
+    """Decode the body of an error or notice message, as `error_body` encodes it."""
     fields = {field[0]: field[1:] for field in iter(body.string, "")}
     # A node of a later release may have more codes.
     states = {state.value: state for state in SqlState}

@@ -27,7 +27,10 @@ _YEAR_2000 = datetime(2000, 1, 1, tzinfo=UTC)
 
 
 def parameter_of(number: int, data: bytes | None, kind: PgType | None, *, is_binary: bool) -> Parameter:
-    """`number` counts from 1. Without a `kind`, the engine treats the text like a literal in quotes."""
+    """Decode the parameter `number`, counted from 1.
+
+    Without a `kind`, the engine treats it like a literal in quotes.
+    """
     arrow = None if kind is None else kind.arrow
     if data is None:
         return Parameter(None, arrow)
@@ -71,7 +74,10 @@ def _value(data: bytes, kind: PgType) -> object:
 
 
 def _infinity(number: int, *, bits: int) -> str | None:
-    """The largest and the least number stand for infinite times. Python has no such values, so they become text."""
+    """Return `infinity` or `-infinity` for the largest or smallest number, which encode infinite times, or else None.
+
+    Python has no such values, so they become text.
+    """
     return {2 ** (bits - 1) - 1: "infinity", -(2 ** (bits - 1)): "-infinity"}.get(number)
 
 

@@ -31,7 +31,10 @@ class RowStream:
         return cls(table.schema, iter(table.to_batches()))
 
     def take(self, count: int | None) -> Iterator[pa.RecordBatch]:
-        """The next `count` rows, or all. There are fewer only at the end of the result."""
+        """Yield the next `count` rows in batches, or all rows for None.
+
+        There are fewer only at the end of the result.
+        """
         while count != 0:
             batch = self._rest if self._rest is not None else self._next_batch()
             self._rest = None
@@ -58,36 +61,42 @@ class Outcome(NamedTuple):
     """The result of a statement."""
 
     tag: str
-    """Names the command to the client. The number of rows replaces `{}`."""
+    """The command tag that the client gets on completion. The number of rows replaces `{}`."""
     rows: RowStream | None = None
 
 
 @dataclass(slots=True)
 class Prepared:
     statement: Statement | None
-    """None for an empty one."""
+    """The parsed statement, or None for an empty one."""
     parameter_types: list[PgType | None]
-    """None where the client has named no type that we know, and has not asked for one."""
+    """The type of each parameter.
+
+    It is None if the client has named no type that we know, and has not asked for one.
+    """
     text_bytes: int
     text: str = ""
     described: pa.Schema | None = None
-    """The columns that the client was last told. It may rely on them without asking again."""
+    """The columns that were last described to the client, which may rely on them without asking again."""
 
     def close(self) -> None:
-        """A prepared statement holds nothing but memory."""
+        """Do nothing, because a prepared statement holds nothing but memory."""
 
 
 @dataclass(slots=True)
 class Portal:
-    """A statement with its parameters. It starts when the client first needs its columns or rows. A cursor is one."""
+    """A statement with values for its parameters, such as a cursor.
+
+    It starts to run when the client first needs its columns or rows.
+    """
 
     prepared: Prepared
     parameters: Sequence[Parameter] = ()
     are_binary: Sequence[bool] = ()
-    """The format of each column, or one for all. Without any, all are text."""
+    """Whether each column is sent in binary format. One entry applies to all columns, and no entry means text."""
     text_bytes: int = 0
     is_held: bool = False
-    """True if it survives its transaction."""
+    """True if the portal survives its transaction."""
     outcome: Outcome | None = None
 
     def close(self) -> None:
@@ -96,7 +105,7 @@ class Portal:
 
 
 def formats_for(are_binary: Sequence[bool], count: int) -> Sequence[bool]:
-    """One format for each of `count` columns or parameters."""
+    """Expand the format flags of a Bind message to one for each of `count` columns or parameters."""
     if len(are_binary) <= 1:
         return [any(are_binary)] * count
     if len(are_binary) != count:
@@ -105,7 +114,7 @@ def formats_for(are_binary: Sequence[bool], count: int) -> Sequence[bool]:
 
 
 class Kind(NamedTuple):
-    """What a registry holds, its bounds, and its errors."""
+    """The description of a `Registry`: what its items are called, its limits, and its error codes."""
 
     noun: str
     max_count: int
@@ -123,7 +132,7 @@ T = TypeVar("T", Prepared, Portal)
 
 
 class Registry(Generic[T]):
-    """The prepared statements or the portals of a session."""
+    """A collection of either the prepared statements or the portals of a session, by name."""
 
     def __init__(self, kind: Kind) -> None:
         self._kind = kind
@@ -135,7 +144,10 @@ class Registry(Generic[T]):
         return self._items[name]
 
     def add(self, name: str, item: T) -> None:
-        """A new unnamed item replaces the old one. Others must be closed before their name is used again."""
+        """Add an item.
+
+        A new unnamed item replaces the old one, but a named one must be closed before its name is reused.
+        """
         kind = self._kind
         if name == UNNAMED:
             self.close(name)
@@ -147,12 +159,12 @@ class Registry(Generic[T]):
         self._items[name] = item
 
     def close(self, name: str) -> None:
-        """A name that does not exist is no error."""
+        """Close and remove the item with this name, if there is one."""
         if (item := self._items.pop(name, None)) is not None:
             item.close()
 
     def close_named(self, name: str | None) -> None:
-        """For CLOSE and DEALLOCATE: the name must exist, and None stands for all."""
+        """Close an item for CLOSE or DEALLOCATE. The name must exist, and None stands for all items."""
         if name is None:
             self.close_all()
         else:

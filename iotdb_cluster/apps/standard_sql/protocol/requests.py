@@ -29,7 +29,10 @@ log = structlog.get_logger()
 
 MESSAGE_MAX_BYTES = MIB
 ENCODED_MAX_BYTES = 4 * MIB
-"""A larger batch is encoded in parts, because its rows take several times its memory meanwhile."""
+"""The size of the largest batch that is encoded at once.
+
+A larger batch is encoded in parts, because encoding takes several times its memory.
+"""
 
 _STATEMENT, _PORTAL = b"S", b"P"
 _TEXT_FORMAT, _BINARY_FORMAT = 0, 1
@@ -37,7 +40,10 @@ _IDLE_STATES = {Status.IDLE: IDLE, Status.OPEN: "idle in transaction", Status.FA
 
 
 class _ColumnsChanged(PgError):
-    """New series have added columns since the client asked. Drivers know this error, and prepare again."""
+    """The error for a prepared statement whose columns have changed since it was described, as new series can cause.
+
+    Drivers know this error, and prepare the statement again.
+    """
 
     ROUTINE = "RevalidateCachedQuery"
 
@@ -46,7 +52,10 @@ class _ColumnsChanged(PgError):
 
 
 class RequestLoop:
-    """With `sends_arrow`, results travel in Arrow's format. Only our gateway asks for that."""
+    """Receives and handles the messages of one logged-in client.
+
+    With `sends_arrow`, results are sent in Arrow's format, which only our HTTP gateway asks for.
+    """
 
     def __init__(
         self, channel: Channel, session: SqlSession, backend: Backend, settings: Settings, *, sends_arrow: bool
@@ -68,7 +77,7 @@ class RequestLoop:
         }
 
     def run(self) -> None:
-        """Serve until the client says goodbye. Raises `OSError`, or a `PgError` that ends the connection."""
+        """Serve until the client sends Terminate. Raises `OSError`, or a `PgError` that ends the connection."""
         try:
             while self._serve_request():
                 pass
@@ -81,7 +90,10 @@ class RequestLoop:
             raise self._backend.termination
 
     def _serve_request(self) -> bool:
-        """A request is a simple query, or all messages up to Sync. False if the client ends the connection."""
+        """Serve one request: a simple query, or all messages up to Sync.
+
+        Returns False if the client ends the connection.
+        """
         self._send_ready()
         message = self._receive()
         has_failed = False
@@ -108,7 +120,7 @@ class RequestLoop:
         return self._channel.receive(MESSAGE_MAX_BYTES, time.monotonic() + self._settings.frame_timeout_ms / 1000)
 
     def _handle(self, message: Message) -> bool:
-        """False if the client got an error."""
+        """Handle one message, and send any error to the client. Returns False if there was an error."""
         self._begin_statement()
         try:
             self._handlers[message.kind](message.body)
@@ -255,7 +267,7 @@ class RequestLoop:
             self._channel.send(FromServer.ROW_DESCRIPTION, row_description(schema, formats))
 
     def _send_result(self, portal: Portal, max_rows: int | None) -> None:
-        """Send the next rows of a portal, and then either its tag or the note that more may follow."""
+        """Send the next rows of a portal, and then either its command tag or the message that more rows may follow."""
         tag, rows = self._session.start(portal)
         count = 0
         if rows is not None and isinstance(statement := portal.prepared.statement, commands.CopyOut):
@@ -271,7 +283,7 @@ class RequestLoop:
             self._channel.send(FromServer.COMMAND_COMPLETE, string(tag.format(count)))
 
     def _send_copy(self, rows: RowStream, form: commands.CopyFormat) -> int:
-        """Returns the number of rows."""
+        """Send all rows as the output of COPY, and return their number."""
         if self._sends_arrow:
             raise PgError(SqlState.FEATURE_NOT_SUPPORTED, "COPY is not supported over HTTP: send Accept: text/csv")
         count = 0
@@ -304,7 +316,7 @@ def _parts_of(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
 
 
 def _formats(body: Body) -> list[bool]:
-    """A list of format codes; True stands for binary."""
+    """Read a list of format codes, and return True for each binary one."""
     codes = [body.int16() for _ in range(body.count())]
     if unknown := set(codes) - {_TEXT_FORMAT, _BINARY_FORMAT}:
         raise PgError(SqlState.PROTOCOL_VIOLATION, f"unsupported format code: {min(unknown)}")
@@ -312,7 +324,7 @@ def _formats(body: Body) -> list[bool]:
 
 
 def _names_statement(body: Body) -> bool:
-    """Describe and Close name either a prepared statement or a portal."""
+    """Read the target of a Describe or Close message, and tell whether it is a prepared statement or else a portal."""
     target = body.take(1)
     if target not in (_STATEMENT, _PORTAL):
         raise PgError(SqlState.PROTOCOL_VIOLATION, f"{target!r} stands for neither a statement nor a portal")
@@ -320,7 +332,10 @@ def _names_statement(body: Body) -> bool:
 
 
 def _check_columns(prepared: Prepared, schema: pa.Schema) -> None:
-    """A client that decodes rows by an outdated description would get wrong values."""
+    """Raise `_ColumnsChanged` if the result's columns differ from those that were described to the client.
+
+    A client that decodes rows by an outdated description would get wrong values.
+    """
 
     def as_told(columns: pa.Schema) -> list[tuple[str, int]]:
         return [(field.name, pg_type_of(field.type).oid) for field in columns]

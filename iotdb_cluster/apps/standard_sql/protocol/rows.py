@@ -17,7 +17,7 @@ from iotdb_cluster.apps.standard_sql.protocol.time_texts import date_texts, inte
 
 DAYS_TO_2000 = 10_957
 MICROSECONDS_TO_2000 = DAYS_TO_2000 * 86_400_000_000
-"""The binary formats count from the year 2000."""
+"""The microseconds from 1970 to the year 2000, from which PostgreSQL's binary formats count."""
 
 NUMERIC_BASE_DIGITS = 4
 NUMERIC_NEGATIVE = 0x4000
@@ -26,13 +26,13 @@ NO_MODIFIER = -1
 COLUMNS_MAX_COUNT = 32_767
 
 _ROW_HEAD_BYTES = 6
-"""The length of the message, and the number of its columns."""
+"""The size of a row's header: the length of the message, and the number of its columns."""
 _CELL_HEAD_BYTES = 4
 _ARRAY_SYNTAX = frozenset(b'{},"\\ \t\n\r\v\f')
 
 
 def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
-    """The body of the message that names the columns of a result."""
+    """Return the body of the RowDescription message, which names the columns of a result."""
     if len(schema) > COLUMNS_MAX_COUNT:
         text = f"the result has {len(schema)} columns, and the protocol allows {COLUMNS_MAX_COUNT}: select fewer"
         raise PgError(SqlState.PROGRAM_LIMIT_EXCEEDED, text)
@@ -47,7 +47,7 @@ def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
 def data_rows(
     batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str, kind: FromServer = FromServer.DATA_ROW
 ) -> bytes:
-    """One whole message for each row."""
+    """Encode a batch as one complete message per row."""
     sizes = np.full(len(batch), _ROW_HEAD_BYTES + _CELL_HEAD_BYTES * batch.num_columns, np.int64)
     parts = []
     for column, is_binary in zip(batch.columns, are_binary, strict=True):
@@ -63,7 +63,7 @@ def data_rows(
 
 
 def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array | bytes]) -> bytes:
-    """Join the parts of each row to a message. Its size includes the four bytes of that number."""
+    """Join the parts of each row into a message. Each of the `sizes` includes the four bytes of the size itself."""
     rows = pc.binary_join_element_wise(kind.value, _big_endian(sizes.astype(np.int32)), *parts, b"")
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
     joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(sizes)].to_pybytes()
@@ -71,7 +71,7 @@ def row_messages(kind: FromServer, sizes: np.ndarray, parts: Sequence[pa.Array |
 
 
 def text_cells(column: pa.Array, time_zone: str) -> pa.Array:
-    """Each value as the bytes of its text form."""
+    """Return each value of a column as the bytes of its text format."""
     kind = pg_type_of(column.type)
     if kind.element is not None:
         return _array_cells(column, lambda items: _array_text(items, time_zone))
@@ -136,7 +136,11 @@ def _number_cells(column: pa.Array) -> pa.Array:
 
 
 def _since_2000(numbers: pa.Array, offset: int) -> pa.Array:
-    """The engine's infinities are the largest number and its negative. PostgreSQL's are the largest and the least."""
+    """Convert days or microseconds since 1970 to those since 2000, keeping infinities.
+
+    The engine's infinities are the largest number and its negative, while PostgreSQL's are the largest and the smallest
+    number.
+    """
     largest = pa.scalar(2 ** (numbers.type.bit_width - 1) - 1, numbers.type)
     shifted = pc.subtract(numbers, pa.scalar(offset, numbers.type))
     shifted = pc.if_else(pc.equal(numbers, largest), largest, shifted)
@@ -151,7 +155,7 @@ def _float_texts(column: pa.Array) -> pa.Array:
 
 
 def _numeric_binary(value: Decimal) -> bytes:
-    """The digits in base 10,000, and the place of the first one."""
+    """Encode a numeric in binary format: its digits in base 10,000, and the weight of the first digit."""
     whole, _, fraction = f"{value.copy_abs():f}".partition(".")
     digits = "0" * (-len(whole) % NUMERIC_BASE_DIGITS) + whole
     weight = len(digits) // NUMERIC_BASE_DIGITS - 1

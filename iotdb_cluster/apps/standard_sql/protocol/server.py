@@ -41,7 +41,7 @@ from iotdb_cluster.types.processes.sql_process import ARROW_OPTION, SPILL_DIRECT
 log = structlog.get_logger()
 
 SPARE_THREADS = 64
-"""Beyond the limit of connections, these serve cancel requests and tell clients that the port is full."""
+"""The number of threads beyond the connection limit. They serve cancel requests and say that the port is full."""
 ACCEPT_PAUSE_S = 0.1
 LINGER_S = 1.0
 """How long a client may go on sending after a fatal error, so that it gets to read the error."""
@@ -50,7 +50,11 @@ IDLE_S = 300.0
 
 
 class SqlServer:
-    """With `key`, it names the addresses of its clients to the node. A `landlock_version` of 0 confines nothing."""
+    """The server of the PostgreSQL port, with one thread per connection.
+
+    With the gateway `key`, it forwards the addresses of its clients to the node. A `landlock_version` of 0 confines
+    nothing.
+    """
 
     def __init__(
         self,
@@ -101,7 +105,7 @@ class SqlServer:
                 connection.close()
 
     def close(self) -> None:
-        """Accept no more connections. Those that exist go on."""
+        """Stop accepting connections. Existing connections continue."""
         self._is_closed = True
         self._watchdog.close()
         self._workspaces.close()
@@ -115,7 +119,10 @@ class SqlServer:
                 link.sendall(encode_response(request.number, self._backends.running(request)))
 
     def _wait_for_connection(self) -> bool:
-        """False if the server is closed or idle. The thread that accepts decides, so no accepted connection is lost."""
+        """Wait for a new connection, and return False if the server is closed or idle instead.
+
+        The accepting thread makes this decision, so no accepted connection is lost.
+        """
         idle_s = IDLE_S
         poll = select.poll()
         poll.register(self._listener, select.POLLIN)
@@ -151,7 +158,10 @@ class SqlServer:
             self._streams.remove(stream)
 
     def _cancel(self, key: bytes) -> None:
-        """As in PostgreSQL, the sender gets no response."""
+        """Cancel the statement of the connection that a cancel key names.
+
+        As in PostgreSQL, the sender gets no response.
+        """
         with self._backends.holding(int.from_bytes(key[:4])) as backend:
             if backend is not None and secrets.compare_digest(key[4:], backend.secret):
                 backend.cancel()
@@ -209,7 +219,10 @@ class SqlServer:
 
     @contextmanager
     def _own_part_of_login(self) -> Iterator[None]:
-        """Counts the failures of the process itself. The password was right, so no stranger can cause them."""
+        """Wrap the part of a login that follows the password check, and count its unexpected failures.
+
+        They are failures of the process itself: the password was right, so no stranger can cause them.
+        """
         try:
             yield
         except PgError:
@@ -231,7 +244,7 @@ class SqlServer:
             self._logins.release()
 
     def _confine_thread(self) -> None:
-        """The thread and its engine lose the process's right to read the directories of the certificates."""
+        """Confine this thread, so that it and its engine can no longer read the directories of the certificates."""
         rights = Rights(self._libraries, (self._spill_directory,), self._node.port)
         confine(rights, self._landlock_version)
 

@@ -28,13 +28,16 @@ from iotdb_cluster.apps.standard_sql.protocol.transaction import Status, Transac
 from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
 
 LIGHT_TEXT_MAX_CHARACTERS = 4_000
-"""A statement up to this length is quick to parse."""
+"""The length of the longest statement that counts as quick to parse, and so may use a spare permit."""
 
 _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each statement sees the newest data"
 
 
 class SqlSession:
-    """All methods raise `PgError`. `warn` sends a warning to the client."""
+    """Runs the statements of one connection, and holds its transaction, prepared statements and portals.
+
+    All methods raise `PgError`. `warn` sends a warning to the client.
+    """
 
     def __init__(self, engine: Engine, variables: Variables, guard: QueryGuard, warn: Callable[[str], None]) -> None:
         self._engine = engine
@@ -48,7 +51,10 @@ class SqlSession:
         """True if the last statement of this request so far is SET LOCAL, which then has no effect."""
 
     def parse(self, text: str) -> Statement:
-        """Only queries wait for a place, so a client can end its transaction while the port is busy."""
+        """Parse a statement.
+
+        Only queries wait for a permit, so a client can end its transaction while the port is busy.
+        """
 
         def parse_query(query: str) -> Query:
             with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
@@ -57,7 +63,10 @@ class SqlSession:
         return parse_statement(text, parse_query)
 
     def describe(self, prepared: Prepared) -> pa.Schema | None:
-        """The columns of a statement, if it returns rows. This also settles its parameter types, and reads no data."""
+        """Return the columns of a statement, or None if it returns no rows.
+
+        This also settles its parameter types, and reads no data.
+        """
         statement = prepared.statement
         self._refuse_if_failed(statement)
         if query := query_in(statement):
@@ -76,7 +85,11 @@ class SqlSession:
         return None
 
     def columns_of(self, portal: Portal) -> pa.Schema | None:
-        """A query starts for this, so that it is translated only once. A command must not run before its time."""
+        """Return the columns of a portal, or None if it returns no rows.
+
+        A query is started for this, so that it is translated only once. A command is only described, because it must
+        not run before the client executes it.
+        """
         if isinstance(portal.prepared.statement, commands.CopyOut):
             return None
         if portal.outcome is None and not isinstance(portal.prepared.statement, Query):
@@ -95,7 +108,7 @@ class SqlSession:
         return portal.outcome
 
     def end_request(self) -> None:
-        """Outside a transaction, each request of the client is one of its own."""
+        """Finish a request of the client. Outside a transaction block, each request is a transaction of its own."""
         if self.transaction.status == Status.IDLE:
             if self._ends_with_set_local:
                 self._warn("SET LOCAL can only be used in transaction blocks")
@@ -162,7 +175,10 @@ class SqlSession:
         return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows, is_light=is_light), rows.close))
 
     def _zone_warnings(self, query: Query, parameters: Sequence[Parameter]) -> list[str]:
-        """Each query that may be wrong gets them, because a pool shares its connections among many users."""
+        """Return the warnings about a query's time zones for which DuckDB and the node have different rules.
+
+        Every affected query gets them, because a pool shares its connections among many users.
+        """
         named = [known_zone(parameter.value) for parameter in parameters if isinstance(parameter.value, str)]
         zones = {self._engine.time_zone, *query.zones, *filter(None, named)}
         return [warning for zone in sorted(zones) if (warning := warning_about(zone)) is not None]
@@ -178,7 +194,7 @@ class SqlSession:
                 yield batch
 
     def _change_transaction(self, command: commands.Transactional) -> str:
-        """Returns the tag of the command."""
+        """Run a transaction command, and return its command tag."""
         match command:
             case commands.Begin(wants_snapshot) | commands.SetTransaction(wants_snapshot):
                 if wants_snapshot:
@@ -239,7 +255,7 @@ class SqlSession:
 
 
 def query_in(statement: Statement | None) -> Query | None:
-    """The part of a statement that may have parameters."""
+    """Return the query that a statement is or declares a cursor for, if any. Only that part may have parameters."""
     if isinstance(statement, commands.Declare):
         return statement.query
     return statement if isinstance(statement, Query) else None

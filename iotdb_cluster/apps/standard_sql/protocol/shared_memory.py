@@ -7,33 +7,49 @@ from iotdb_cluster.apps.standard_sql.engine.memory import DuckMemory
 from iotdb_cluster.settings import Settings
 
 LARGE_MB = 16
-"""A connection gets a share once it uses so much. That is early enough to raise its limit before it gets there."""
+"""The memory use at which a connection gets a share of the pool.
+
+That is early enough to raise its limit before it reaches it.
+"""
 
 _GROWTH_FACTOR = 4
-"""Beside a larger query, a query gets at most this multiple of what it uses. So a small one does not halve the pool."""
+"""The most that a query gets next to a larger one, as a multiple of its use.
+
+This keeps a small query from halving the pool.
+"""
 
 _PROCESS_MB = 256
-"""The process needs about so much for its libraries and connections."""
+"""The approximate memory that the process needs for its libraries and connections."""
 
 
 def pool_mb(settings: Settings) -> int:
-    """A quarter is left for what DuckDB does not count: rows on their way, lists of devices, and small queries."""
+    """Return the size of the memory pool that large queries share.
+
+    A quarter is left for what DuckDB does not count: rows in transit, lists of devices, and small queries.
+    """
     return (settings.pg_memory_limit_mb - _PROCESS_MB) * 3 // 4
 
 
 class SharedMemory:
-    """Each connection may use `own_mb`, whatever the others do. It borrows more while the pool has it."""
+    """A memory pool from which large queries borrow.
+
+    Each connection may use `own_mb` whatever the others do, and borrows more while the pool has enough.
+    """
 
     def __init__(self, pool_mb: int, own_mb: int) -> None:
         self._pool_mb = pool_mb
         self._own_mb = own_mb
         self._large: list[DuckMemory] = []
-        """Those with a share. An open cursor keeps its memory between steps, so they need not be running."""
+        """The connections that have a share.
+
+        They need not be running: an open cursor keeps its memory between steps.
+        """
 
     def divide(self, running: Collection[DuckMemory], spare_mb: int = sys.maxsize) -> list[DuckMemory]:
-        """Set the limits anew. Return those that must stop, because they keep borrowed memory that others need now.
+        """Recompute the memory limits, and return the queries that must stop.
 
-        `spare_mb` is how much the process may still grow. Lists of devices and idle connections take memory, too.
+        A query must stop if it keeps borrowed memory that others now need. `spare_mb` is how much the process may still
+        grow, since lists of devices and idle connections take memory too.
         """
         used_mb = {memory: memory.used_mb() for memory in dict.fromkeys([*self._large, *running])}
         # A query keeps its share while it uses little between two of its phases.
@@ -56,7 +72,7 @@ class SharedMemory:
         return keeping if is_short else []
 
     def _shares_mb(self, large: list[DuckMemory], used_mb: dict[DuckMemory, int]) -> dict[DuckMemory, int]:
-        """Equal shares, but the largest query also gets what the smaller ones have no use for."""
+        """Divide the pool into equal shares, but also give the largest query what the smaller ones cannot use."""
         shares_mb = {}
         left_mb = self._pool_mb
         for position, memory in enumerate(sorted(large, key=used_mb.__getitem__)):

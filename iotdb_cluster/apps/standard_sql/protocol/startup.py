@@ -20,7 +20,7 @@ from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.processes.sql_process import GSS_REQUEST, TLS_REQUEST
 
 STARTUP_MAX_BYTES = 10_000
-"""The limit for the messages of a client that has not logged in."""
+"""The size limit for the messages of a client that has not logged in."""
 
 _PROTOCOL_OPTION = "_pq_."
 _COMMAND_LINE_OPTION = re.compile(r"(?:-c\s*|--)([\w.-]+)=((?:\\.|\S)*)")
@@ -37,11 +37,11 @@ class LoginRequest:
     password: str = field(repr=False)
     database: str
     options: Mapping[str, str]
-    """All others, by their names in lower case."""
+    """The other options of the startup message, by their names in lower case."""
 
 
 def receive_startup(channel: Channel, tls: Tls | None, ends_at_s: float) -> CancelRequest | LoginRequest:
-    """Raises `OSError`, or a `PgError` for the client."""
+    """Negotiate TLS, and read the client's cancel or login request. Raises `OSError`, or a `PgError` for the client."""
     body = channel.receive_body(STARTUP_MAX_BYTES, ends_at_s)
     code = body.int32()
     is_encrypted = False
@@ -73,7 +73,11 @@ def receive_startup(channel: Channel, tls: Tls | None, ends_at_s: float) -> Canc
 
 
 def _options(channel: Channel, body: Body, version: int) -> dict[str, str]:
-    """A client of a later minor version is told what this port does not have."""
+    """Read the options of the startup message.
+
+    A client with a later minor protocol version is told the version of this port, and which of its protocol options the
+    port lacks.
+    """
     options = {name.lower(): body.string() for name in iter(body.string, "")}
     unknown = [name for name in options if name.startswith(_PROTOCOL_OPTION)]
     if unknown or version != VERSION_3_0:
@@ -85,7 +89,10 @@ def _options(channel: Channel, body: Body, version: int) -> dict[str, str]:
 
 
 def _password(channel: Channel, ends_at_s: float) -> str:
-    """The nodes keep scrypt hashes, with which PostgreSQL's SCRAM and MD5 cannot work."""
+    """Ask the client for its password in clear text, and return it.
+
+    The nodes keep scrypt hashes, with which PostgreSQL's SCRAM and MD5 methods cannot work.
+    """
     channel.send(FromServer.AUTHENTICATION, int32(CLEAR_TEXT_PASSWORD))
     channel.flush()
     message = channel.receive(STARTUP_MAX_BYTES, ends_at_s)

@@ -12,7 +12,7 @@ from iotdb_cluster.zone_rules import named_zone
 SECOND_US = 1_000_000
 DAY_S = 86_400
 _FIRST_DAY, _LAST_DAY = -719_162, 2_932_896
-"""The years 1 to 9999, in days since 1970."""
+"""The first and the last day of the years 1 to 9999, in days since 1970."""
 
 
 def date_texts(dates: pa.Array) -> pa.Array:
@@ -26,7 +26,7 @@ def time_texts(times: pa.Array) -> pa.Array:
 
 
 def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
-    """Times with a zone are shown in `time_zone`, with their offset."""
+    """Format timestamps as text. Those with a zone are shown in `time_zone`, with their offset."""
     # The rows of many devices repeat their times.
     encoded = times.dictionary_encode()
     return _distinct_timestamp_texts(encoded.dictionary, time_zone).take(encoded.indices)
@@ -65,12 +65,12 @@ def interval_text(value: pa.MonthDayNano) -> str:
 
 
 def _is_infinite(numbers: pa.Array) -> pa.Array:
-    """The engine's infinities are the largest number and its negative."""
+    """Return a mask of the infinite values, which the engine encodes as the largest number and its negative."""
     return pc.equal(pc.abs(numbers), 2 ** (numbers.type.bit_width - 1) - 1)
 
 
 def _finite(numbers: pa.Array, *, per_day: int) -> pa.Array:
-    """Replace infinities by nulls. Raises `PgError` for years that have no four digits."""
+    """Replace infinities by nulls. Raises `PgError` for a year outside 1 to 9999."""
     if _have_usual_years(numbers, per_day=per_day):
         return numbers
     finite = pc.if_else(_is_infinite(numbers), None, numbers)
@@ -96,7 +96,10 @@ def _clock_texts(microseconds: pa.Array) -> pa.Array:
 
 
 def _without_trailing_zeros(texts: pa.Array) -> pa.Array:
-    """Arrow writes six decimals. The point stops the first step from taking zeros of the seconds."""
+    """Remove trailing zeros from the six decimals that Arrow writes, and then a trailing point.
+
+    The point keeps the first step from removing zeros of the seconds.
+    """
     return pc.ascii_rtrim(pc.ascii_rtrim(texts, "0"), ".")
 
 

@@ -41,13 +41,13 @@ class Kind(Enum):
 class Token(NamedTuple):
     kind: Kind
     value: str
-    """Without quotes."""
+    """The token's text, without quotes."""
     start: int
     end: int
 
 
 def split_statements(text: str) -> list[str]:
-    """The statements between semicolons, without the empty ones. Raises `PgError` for a quote that never ends."""
+    """Split text at semicolons into its non-empty statements. Raises `PgError` for a quote that never ends."""
     statements = []
     start, end = None, 0
     for token in tokens_of(text):
@@ -113,7 +113,7 @@ def _character_of(escape: re.Match[str]) -> str:
 
 
 def _end_of_comment(text: str, start: int) -> int:
-    """PostgreSQL's comments nest."""
+    """Return the position after the block comment that begins at `start`. In PostgreSQL, such comments nest."""
     depth = 0
     for mark in _COMMENT_MARK.finditer(text, start):
         depth += 1 if mark[0] == "/*" else -1

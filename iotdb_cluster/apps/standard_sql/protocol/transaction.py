@@ -11,7 +11,7 @@ SAVEPOINTS_MAX_COUNT = 1_000
 
 
 class Status(bytes, Enum):
-    """The values are those of the message ReadyForQuery."""
+    """The state of a transaction, with the values that the message ReadyForQuery uses."""
 
     IDLE = b"I"
     OPEN = b"T"
@@ -20,7 +20,7 @@ class Status(bytes, Enum):
 
 class _Savepoint(NamedTuple):
     name: str | None
-    """None for the start of the transaction."""
+    """The savepoint's name, or None for the start of the transaction."""
     values: Mapping[str, str]
     lasting: Mapping[str, str]
 
@@ -39,7 +39,7 @@ class Transaction:
             self._savepoints = [_Savepoint(None, self._variables.values, self._lasting)]
 
     def fail(self) -> None:
-        """After an error, only a rollback is accepted."""
+        """Mark an open transaction as failed after an error. From then on, it can only be rolled back."""
         if self.status == Status.OPEN:
             self.status = Status.FAILED
 
@@ -82,7 +82,7 @@ class Transaction:
             raise PgError(SqlState.NO_ACTIVE_SQL_TRANSACTION, text)
 
     def _position_of(self, name: str) -> int:
-        """The newest savepoint with a name hides the older ones."""
+        """Return the position of the newest savepoint with this name, which hides older ones of the same name."""
         positions = [at for at, savepoint in enumerate(self._savepoints) if savepoint.name == name]
         if not positions:
             raise PgError(SqlState.INVALID_SAVEPOINT_SPECIFICATION, f'savepoint "{name}" does not exist')

@@ -28,7 +28,7 @@ _FIXED = {
 
 
 class _OneValue(NamedTuple):
-    """A variable that would change results, and of whose values only one is supported."""
+    """The only supported value of a variable whose other values would change results."""
 
     value: str
     spellings: str
@@ -66,14 +66,14 @@ _WITHOUT_EFFECT = {
     "transaction_timeout": "0",
     "work_mem": "4MB",
 }
-"""Tools set these by themselves."""
+"""The variables that are accepted but have no effect, with their defaults. Tools set them on their own."""
 
 REPORTED = (
     *("server_version", "server_encoding", "client_encoding", "DateStyle", "IntervalStyle", "TimeZone"),
     *("integer_datetimes", "standard_conforming_strings", "application_name", "is_superuser", "session_authorization"),
     *("default_transaction_read_only", "in_hot_standby"),
 )
-"""The client is told when these change."""
+"""The variables whose changes are reported to the client."""
 
 _UNITS_MS = {"": 1, "ms": 1, "s": 1_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _BOOLEANS = dict.fromkeys(("on", "true", "yes", "1"), "on") | dict.fromkeys(("off", "false", "no", "0"), "off")
@@ -81,11 +81,14 @@ _POSIX_ZONE = re.compile(r"(?i)(GMT|UTC)?([-+]?)([0-9]{1,2})(:00)?")
 
 
 class _LoginPath(str):
-    """The search path that the login has made. Unlike an equal one from SET, its order is not the user's choice."""
+    """The search path that the login has set. Unlike an equal one from SET, its order is not the user's choice."""
 
 
 class Variables:
-    """Keeps the engine's time zone, search path and pushdown equal to their variables. Names are in lower case."""
+    """The variables of one session, by their names in lower case.
+
+    It also keeps the engine's time zone, search path and pushdown equal to their variables.
+    """
 
     def __init__(self, engine: Engine, user: str, search_path: Sequence[str]) -> None:
         self._engine = engine
@@ -106,7 +109,7 @@ class Variables:
             "pushdown": "on",
         }
         self.values: Mapping[str, str] = {}
-        """Never changed in place, so a transaction can keep it for its rollback."""
+        """The current values. The mapping is never changed in place, so a transaction can keep it for its rollback."""
         self.restore(self._defaults)
 
     def __getitem__(self, name: str) -> str:
@@ -117,11 +120,11 @@ class Variables:
 
     @property
     def statement_timeout_ms(self) -> int:
-        """0 if there is none."""
+        """The statement timeout, or 0 if there is none."""
         return _milliseconds(self.values["statement_timeout"])
 
     def set(self, name: str, values: Sequence[str] | None) -> None:
-        """Without `values`, the variable gets its default. Raises `PgError`."""
+        """Set a variable, or reset it to its default if `values` is None. Raises `PgError`."""
         current = self[name]
         if values is None:
             value = self._defaults[name]
@@ -149,7 +152,7 @@ class Variables:
         self._engine.pushdown = values["pushdown"] == "on"
 
     def _checked(self, name: str, value: str) -> str:
-        """The value as SHOW returns it."""
+        """Validate a new value of a variable, and return it as SHOW will display it. Raises `PgError`."""
         if len(value) > VALUE_MAX_CHARACTERS:
             raise _invalid(value, f"it has more than {VALUE_MAX_CHARACTERS} characters")
         if name in self._fixed and value != self._fixed[name]:
@@ -162,7 +165,10 @@ class Variables:
         return self._checks.get(name, str)(value)
 
     def _checked_time_zone(self, value: str) -> str:
-        """The engine knows zones by their names. Whole hours have names, too."""
+        """Set the engine's time zone, and return its canonical name.
+
+        The engine knows zones by name, so an offset of whole hours becomes a name such as `Etc/GMT-1`.
+        """
         if offset := _POSIX_ZONE.fullmatch(value):
             prefix, sign, hours, minutes = offset.groups()
             # In PostgreSQL, a plain number counts to the east. The other forms count to the west, as the names do.
