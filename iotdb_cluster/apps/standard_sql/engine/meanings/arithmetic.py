@@ -1,4 +1,4 @@
-"""The operators `+`, `-`, `*`, `/` and `%`. The types of their operands choose the rule."""
+"""Rewrite rules for the operators `+`, `-`, `*`, `/` and `%`. The types of the operands choose the rule."""
 
 from sqlglot import exp
 
@@ -11,9 +11,12 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import DOUBLE, F
 from iotdb_cluster.apps.standard_sql.engine.templates import cast
 
 _SHORT_DIGITS = 18
-"""DuckDB keeps the product of two decimals of at most so many digits within that size, and fails if it does not fit."""
+"""The most digits of a short decimal.
+
+DuckDB keeps the product of two short decimals within this size, and fails if it does not fit.
+"""
 _PRODUCT_SCALE_MAX = 18
-"""More decimals would leave too few digits before the point."""
+"""The most decimal places of an exact product. More would leave too few digits before the point."""
 
 
 def _operation(node: exp.Expr, types: Types) -> exp.Expr:
@@ -52,7 +55,10 @@ def _of_numerics(node: exp.Expr, kinds: list[str | None], types: Types) -> exp.E
 
 
 def _widen_smallint(node: exp.Expr, types: Types) -> exp.Expr:
-    """Beside a smallint, DuckDB takes a constant for a smallint, too."""
+    """Cast a smallint operand to integer if the other operand is an integer.
+
+    Next to a smallint, DuckDB would treat an integer constant as a smallint too.
+    """
     operands = node.this, node.expression
     kinds = [types.of(operand) for operand in operands]
     if set(kinds) == {SMALLINT, INTEGER}:
@@ -61,7 +67,7 @@ def _widen_smallint(node: exp.Expr, types: Types) -> exp.Expr:
 
 
 def _shift(node: exp.BitwiseLeftShift | exp.BitwiseRightShift, types: Types) -> exp.Expr:
-    """The result has the type of the shifted number."""
+    """Give the result of a bit shift the type of the shifted number."""
     kind = types.of(node.this)
     return cast(node, kind) if kind in (SMALLINT, INTEGER) else node
 

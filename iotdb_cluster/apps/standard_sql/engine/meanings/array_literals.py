@@ -10,7 +10,10 @@ _ELEMENT = re.compile(r'\s*+(?:"(?P<quoted>(?:[^"\\]|\\.)*+)"\s*+|(?P<plain>[^,"
 
 
 def array_of(text: str) -> exp.Expr:
-    """An array of string constants. Raises `PgError` if the text is no array of one dimension."""
+    """Parse an array literal into an array of string constants.
+
+    Raises `PgError` unless it has exactly one dimension.
+    """
     malformed = PgError(SqlState.INVALID_TEXT_REPRESENTATION, f'malformed array literal: "{text[:100]}"')
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):

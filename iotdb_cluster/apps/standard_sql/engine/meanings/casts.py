@@ -1,4 +1,4 @@
-"""Casts to types that DuckDB lacks, and of values that it converts differently."""
+"""Rewrite rules for casts to types that DuckDB lacks, and for values that it converts differently from PostgreSQL."""
 
 from sqlglot import exp
 
@@ -15,12 +15,15 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, evaluat
 _TIMESTAMPS = (exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
 
 INEXACT_TYPE = exp.DType.DECFLOAT
-"""A cast to this type gives a double that stands in for a numeric. PostgreSQL has no type of this name."""
+"""Our marker type for a cast whose result is a double that stands in for a numeric. PostgreSQL has no such type."""
 
 _BITS_MAX = 64
 
 _WITHOUT_DECIMALS = r"regexp_replace({}, '^(.*[.eE].*)$', '\1 (no integer)')"
-"""DuckDB would round a decimal in a string to an integer. With these words after it, the cast fails."""
+"""An SQL template that appends words to a string with decimals, so that its cast to an integer fails.
+
+DuckDB would round the number instead.
+"""
 
 
 def _cast(node: exp.Cast, types: Types) -> exp.Expr:
@@ -57,7 +60,10 @@ def _length_of(to: exp.Expr) -> int:
 
 
 def _to_bits(value: exp.Expr, length: int, types: Types) -> exp.Expr:
-    """DuckDB ignores the length. An integer keeps its last bits, and a string its first ones."""
+    """Translate a cast to `bit(length)`, whose length DuckDB would ignore.
+
+    An integer keeps its last bits, and a string its first ones.
+    """
     if types.of(value) not in type_names.INTEGERS:
         return filled(f"CAST(rpad(CAST(_0 AS TEXT), {length}, '0') AS BIT)", value)
     if length > _BITS_MAX:
@@ -66,13 +72,19 @@ def _to_bits(value: exp.Expr, length: int, types: Types) -> exp.Expr:
 
 
 def _bit_constant(node: exp.HexString | exp.BitString) -> exp.Expr:
-    """`x'0F'` and `b'1111'`. The parser has made integers of `0x0F` and `0b1111`."""
+    """Translate a bit string such as `x'0F'` or `b'1111'`.
+
+    The parser has already turned `0x0F` into an integer, and `0b1111` too.
+    """
     bits = node.name if isinstance(node, exp.BitString) else f"{int(node.name or '0', 16):0{4 * len(node.name)}b}"
     return cast(exp.Literal.string(bits), type_names.BIT)
 
 
 def _with_fewer_decimals(node: exp.Cast, types: Types) -> exp.Expr:
-    """`timestamptz(0)`. PostgreSQL rounds a half away from the year 2000, or from midnight."""
+    """Translate a cast with a precision, such as `timestamptz(0)`.
+
+    PostgreSQL rounds a half away from the year 2000, or away from midnight for a time of day.
+    """
     unit_us = 10 ** (6 - min(6, _length_of(node.to)))
     origin_us = 0 if node.to.is_type(exp.DType.TIME) else 946_684_800_000_000
     node.to.set("expressions", None)
@@ -91,7 +103,7 @@ def _target_of(to: exp.Expr) -> str | None:
 
 
 def _to_numeric(value: exp.Expr, types: Types) -> exp.Expr:
-    """DuckDB's numeric without a precision has three decimals."""
+    """Translate a cast to `numeric` without a precision. DuckDB's own cast would keep only three decimal places."""
     if isinstance(value, exp.IntDiv):
         # This is how sqlglot reads `div(a, b)`.
         quotient = filled("round((_0 - _0 % _1) / _1)", as_numeric(value.this), value.expression)
@@ -111,7 +123,7 @@ def _to_numeric(value: exp.Expr, types: Types) -> exp.Expr:
 
 
 def _to_long_numeric(node: exp.Cast, types: Types) -> exp.Expr:
-    """Django casts to `numeric(1000, 15)`, which has more digits than a decimal of DuckDB."""
+    """Translate a cast to a numeric that is too long for a DuckDB decimal, such as Django's `numeric(1000, 15)`."""
     scale = (integer_in(node.to.expressions[1].this) or 0) if len(node.to.expressions) > 1 else 0
     numeric = _to_numeric(node.this, types)
     if type_names.is_numeric(types.of(numeric)):
@@ -121,7 +133,7 @@ def _to_long_numeric(node: exp.Cast, types: Types) -> exp.Expr:
 
 
 def _convertible(node: exp.Cast, target: str | None, source: str | None) -> exp.Expr:
-    """The value in a form that DuckDB converts as PostgreSQL would, or refuses."""
+    """Return a cast's operand in a form that DuckDB either converts as PostgreSQL would, or refuses."""
     value: exp.Expr = node.this
     if isinstance(value, exp.Literal) and type_names.is_numeric(source) and target in type_names.FLOATS:
         # DuckDB would round a long decimal twice.

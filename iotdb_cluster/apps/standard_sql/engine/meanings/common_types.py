@@ -1,4 +1,4 @@
-"""Expressions that must have one type, such as the results of a CASE or the rows of VALUES."""
+"""Unifies the types of expressions that must share one, such as the results of a CASE or the rows of VALUES."""
 
 from collections.abc import Iterator, Sequence
 
@@ -16,7 +16,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import cast, put
 
 
 def alternatives_of(node: exp.Expr) -> list[exp.Expr]:
-    """The operands of which an expression returns one. Empty for other expressions."""
+    """Return the operands among which an expression such as COALESCE or CASE chooses, or else an empty list."""
     if isinstance(node, exp.Coalesce | exp.Greatest | exp.Least):
         return list(node.iter_expressions())
     if isinstance(node, exp.Case):
@@ -76,9 +76,10 @@ def _keep_decimals(values: Sequence[exp.Expr], types: Types) -> None:
 
 
 def widest_decimal(kinds: Sequence[str | None]) -> str | None:
-    """The type that keeps the decimals of all these numbers. None unless DuckDB would choose one that rounds.
+    """Return the decimal type that keeps the decimal places of all these types, or None if DuckDB would not round.
 
-    If a decimal has no room for both, DuckDB keeps the digits before the point: `coalesce(sum(n), 0.5)` is 1.
+    If a decimal cannot hold all digits on both sides of the point, DuckDB keeps those before the point. For example,
+    `coalesce(sum(n), 0.5)` would be 1.
     """
     known = [kind for kind in kinds if kind != type_names.NULL]
     if not all(kind in type_names.INTEGERS or is_numeric(kind) for kind in known):

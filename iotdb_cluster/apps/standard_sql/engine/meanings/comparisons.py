@@ -25,7 +25,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import cast, column, ident
 
 
 class _Side(NamedTuple):
-    """An operand, or the members of an array or a subquery."""
+    """One side of a comparison: an operand, or the members of an array or a subquery."""
 
     type: str | None
     is_constant: bool
@@ -44,7 +44,7 @@ def give_compared_types(node: exp.Expr, types: Types) -> None:
 
 
 def _common_type(sides: Sequence[_Side]) -> str | None:
-    """None if DuckDB finds the right type by itself."""
+    """Return the type to which the sides must be cast, or None if DuckDB finds the right type by itself."""
     kinds = [side.type for side in sides]
     if TIMESTAMPTZ in kinds and (DATE in kinds or TIMESTAMP in kinds):
         # Beside an array or a subquery, DuckDB would take a date or a clock for UTC, whatever the zone.
@@ -57,7 +57,7 @@ def _common_type(sides: Sequence[_Side]) -> str | None:
 
 
 def _members_of(node: exp.Expr) -> exp.Expr | None:
-    """The subquery or the array with which a node compares its value."""
+    """Return the subquery or array with which IN, ANY or ALL compares its value, or None for other nodes."""
     if isinstance(node, exp.In):
         query: exp.Expr | None = node.args.get("query")
         return query
@@ -67,7 +67,7 @@ def _members_of(node: exp.Expr) -> exp.Expr | None:
 
 
 def _compared_operands(node: exp.Expr) -> Iterator[Sequence[exp.Expr]]:
-    """Rows are compared in each of their values."""
+    """Yield each group of operands that a node compares with each other. Rows give one group per position."""
     if isinstance(node, exp.Case) and node.this is not None:
         yield [node.this, *(branch.this for branch in node.args["ifs"])]
     elif isinstance(node, (*COMPARISONS, exp.Between, exp.In)):
@@ -112,7 +112,10 @@ def _convert_with_subquery(left: exp.Expr, query: exp.Expr, types: Types) -> Non
 
 
 def _convert_value(value: exp.Expr, members: _Side, types: Types) -> str | None:
-    """Convert the value that is compared with some members. Returns the type that these need, if it is another one."""
+    """Cast a value to the type that it has in common with the members of an array or subquery.
+
+    Returns that type if the members need a cast too, or else None.
+    """
     own = _Side(types.of(value), _is_constant(value))
     common = _common_type([own, members])
     if common not in (None, own.type):
@@ -125,7 +128,7 @@ def _is_constant(node: exp.Expr) -> bool:
 
 
 def _with_null_array(node: exp.Expr, types: Types) -> exp.Expr:
-    """ANY and ALL of a missing array are null. DuckDB takes it for an empty one."""
+    """Make ANY and ALL return null for a null array. DuckDB would treat the array as empty."""
     array = _members_of(node)
     written = array
     while isinstance(written, exp.Cast | exp.Paren):

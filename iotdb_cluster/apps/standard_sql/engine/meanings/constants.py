@@ -16,7 +16,10 @@ _WHOLE_NUMBER = re.compile(r"\s*[-+]?\d+\s*", re.ASCII)
 
 
 def typed_constant(node: exp.Expr, type_name: str | None, types: Types) -> exp.Expr:
-    """`node` must be untyped. It stays as it is if it becomes a string, or gets a type that only DuckDB has."""
+    """Return an untyped constant or parameter as a value of the given type.
+
+    The node stays as it is if that type is text, or one that only DuckDB has.
+    """
     constant = without_parentheses(node)
     if type_name is None and NUMBER.fullmatch(constant.name) and "." in constant.name:
         # DuckDB would round it if the other side turned out to be an integer.
@@ -35,13 +38,16 @@ def typed_constant(node: exp.Expr, type_name: str | None, types: Types) -> exp.E
 
 
 def null_of(type_name: str, types: Types) -> exp.Expr:
-    """`type_name` is a result of `postgres_type`."""
+    """Return a null of the given type, which must be a result of `postgres_type`."""
     null = cast(exp.Null(), _castable(type_name))
     return types.noted(null, type_names.inexact(0)) if type_name == type_names.NUMERIC else null
 
 
 def _castable(type_name: str) -> str:
-    """A decimal of DuckDB has a fixed number of digits, which is not known for all values of a type."""
+    """Return the type name with doubles in place of decimals, for use in a cast.
+
+    A DuckDB decimal has a fixed number of digits, which is not known for all values of a type.
+    """
     return type_name.replace(type_names.NUMERIC, type_names.DOUBLE)
 
 

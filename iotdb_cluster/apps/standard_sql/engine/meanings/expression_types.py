@@ -16,13 +16,13 @@ from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Output, Sc
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, find_all, to_sql, without_parentheses
 
 PARAMETER = "parameter"
-"""The key under which the stand-in for a parameter without a type notes the parameter's number."""
+"""The `meta` key under which the stand-in for an untyped parameter stores the parameter's number."""
 
 _TYPE = "type"
-"""The key under which an expression notes its type. So each part of a query is bound only once."""
+"""The `meta` key under which an expression caches its type, so that each part of a query is bound only once."""
 
 _RELATION = "relation"
-"""The key under which a column notes the `id` of its relation. Unlike its parents, that survives a copy."""
+"""The `meta` key under which a column stores the `id` of its relation. Unlike parent links, it survives a copy."""
 
 _DECIMAL = re.compile(r"(\d{1,18})\.(\d{1,18})")
 
@@ -45,11 +45,14 @@ _CAST_TYPES = {
 }
 
 Binder = Callable[[str], str | None]
-"""Gives DuckDB's type of an expression without columns, or None if DuckDB refuses it."""
+"""A function that returns DuckDB's type for an expression without columns, or None if DuckDB refuses it."""
 
 
 class Types:
-    """The types in one tree, by DuckDB's names. Rules must have rewritten an expression before its type is asked."""
+    """Finds and caches the types of the expressions in one tree, using DuckDB's type names.
+
+    The rules must have rewritten an expression before its type is requested.
+    """
 
     def __init__(self, tree: exp.Expr, schemas: Schemas, bind: Binder) -> None:
         self.of_parameters: dict[int, str] = {}
@@ -60,9 +63,12 @@ class Types:
         self._of_outputs: dict[int, str] = {}
         self._schemas = schemas
         self._outputs: dict[int, tuple[exp.Expr, list[Output]]] = {}
-        """By the `id` of a query. The entry keeps the query alive, so that no other node gets this `id`."""
+        """The columns of each query, by its `id`.
+
+        The entry keeps the query alive, so that no other node gets this `id`.
+        """
         self._columns: dict[int | None, dict[str, Output]] = {None: {}}
-        """By the `id` of their relation, and their name."""
+        """The columns of the relations, by the `id` of their relation and then by name."""
         for column in find_all(tree, exp.Column):
             relation = relation_named_by(column)
             column.meta[_RELATION] = None if relation is None else id(relation)
@@ -70,13 +76,13 @@ class Types:
                 self._columns[id(relation)] = {output.name: output for output in self.outputs(relation)}
 
     def outputs(self, query: exp.Expr) -> list[Output]:
-        """The columns of a query or a relation."""
+        """Return the columns of a query or a relation."""
         if id(query) not in self._outputs:
             self._outputs[id(query)] = query, outputs_of(query, self._schemas)
         return self._outputs[id(query)][1]
 
     def of(self, node: exp.Expr) -> str | None:
-        """None if the type is unknown. Nearly always, DuckDB then refuses the query."""
+        """Return the type of an expression, or None if it is unknown. DuckDB then nearly always refuses the query."""
         node = without_parentheses(node)
         if _TYPE not in node.meta:
             node.meta[_TYPE] = self._find(node)
@@ -84,7 +90,10 @@ class Types:
         return found
 
     def common(self, nodes: Iterable[exp.Expr]) -> str | None:
-        """The type that holds the values of all expressions. Constants in quotes count only if there are no others."""
+        """Return the type that can hold the values of all the expressions.
+
+        Constants in quotes count only if there are no other expressions.
+        """
         typed = [node for node in nodes if not is_untyped(node)]
         names = dict.fromkeys(name for node in typed if (name := self.of(node)) != type_names.NULL)
         if len(names) <= 1 or None in names:
@@ -138,7 +147,7 @@ class Types:
         return None if probe is None else self._ask(probe)
 
     def _without_columns(self, root: exp.Expr) -> exp.Expr | None:
-        """A copy in which typed nulls replace the columns, the subqueries and all parts with a known type."""
+        """Return a copy in which typed nulls replace the columns, the subqueries and all parts with a known type."""
         holder = exp.Paren()
         pending: deque[tuple[exp.Expr, exp.Expr]] = deque([(exp.Paren(), holder)])
         pending[0][0].args["this"] = root
@@ -170,7 +179,7 @@ class Types:
 
 
 def is_untyped(node: exp.Expr) -> bool:
-    """True for a constant in quotes and for a parameter without a type. Their place in the query gives them one."""
+    """Tell whether a node is a constant in quotes or an untyped parameter, which gets its type from its context."""
     node = without_parentheses(node)
     if isinstance(node, exp.Null):
         return PARAMETER in node.meta
@@ -178,12 +187,15 @@ def is_untyped(node: exp.Expr) -> bool:
 
 
 def plain_type(target: exp.Expr) -> str | None:
-    """The name of the type in a cast, if it is a usual one that has no precision."""
+    """Return the name of a cast's target type if it is a common one without a precision, or else None."""
     return None if target.expressions else _CAST_TYPES.get(target.this)
 
 
 def _is_replaced(node: exp.Expr) -> bool:
-    """Constants stay, because some functions need them, such as `round` for its digits."""
+    """Tell whether a typed null replaces this node when DuckDB is asked for a type.
+
+    Constants stay, because some functions need them, such as `round` for its digits.
+    """
     is_constant = isinstance(node, exp.Literal | exp.Null)
     return isinstance(node, exp.Column | exp.Query) or (_TYPE in node.meta and not is_constant)
 

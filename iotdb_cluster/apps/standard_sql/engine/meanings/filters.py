@@ -28,7 +28,7 @@ def guard_filtered_arguments(tree: exp.Expr) -> None:
 
 
 def _arguments_of(node: exp.Expr, *, is_call: bool) -> Iterator[exp.Expr]:
-    """The values that a call aggregates or sorts by."""
+    """Yield the values that an aggregate call aggregates or sorts by."""
     if isinstance(node, _AROUND_ARGUMENTS):
         for part in node.iter_expressions():
             yield from _arguments_of(part, is_call=is_call and part.arg_key == "this")

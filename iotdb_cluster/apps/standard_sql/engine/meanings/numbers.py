@@ -1,4 +1,4 @@
-"""Sums, rounding and other functions of numbers."""
+"""Rewrite rules for sums, rounding and other functions of numbers."""
 
 from sqlglot import exp
 
@@ -29,24 +29,24 @@ _RESULT_TYPES = {
 
 
 def with_result_type(original: exp.Expr, rewritten: exp.Expr) -> exp.Expr:
-    """Some functions have a wider result in DuckDB."""
+    """Cast a rewritten call to PostgreSQL's result type, if the function has a wider result in DuckDB."""
     function = function_in(original)
     kind = type_names.INTEGER if isinstance(function, _OF_TYPE_INTEGER) else _RESULT_TYPES.get(function_name(function))
     return rewritten if kind is None or is_wrapped(original) else cast(rewritten, kind)
 
 
 def as_numeric(value: exp.Expr) -> exp.Expr:
-    """An integer becomes a decimal, so that a division of it keeps the fraction. Other numbers keep their type."""
+    """Convert an integer to a decimal, so that dividing it keeps the fraction. Other numbers keep their type."""
     return exp.paren(exp.Mul(this=exp.paren(value, copy=False), expression=_ONE.copy()), copy=False)
 
 
 def decimal_text(value: exp.Expr, type_name: str) -> exp.Expr:
-    """The digits that PostgreSQL keeps when it makes a numeric of a floating-point number."""
+    """Return an expression for the digits that PostgreSQL keeps when it converts a float to a numeric, as a string."""
     return call("printf", exp.Literal.string(f"%.{_SIGNIFICANT_DIGITS[type_name]}g"), value)
 
 
 def _sum(node: exp.Sum, types: Types) -> exp.Expr:
-    """The sum of bigints is numeric. The sum of smaller integers is an integer."""
+    """Give `sum` PostgreSQL's result type: numeric for bigints, and an integer for smaller integers."""
 
     def summand(value: exp.Expr) -> exp.Expr:
         return as_numeric(value) if types.of(value) in (type_names.BIGINT, type_names.HUGEINT, None) else value
@@ -60,7 +60,10 @@ def _sum(node: exp.Sum, types: Types) -> exp.Expr:
 
 
 def _round(node: exp.Round | exp.Trunc, types: Types) -> exp.Expr:
-    """`round` and `trunc` of an integer give no integer."""
+    """Translate `round` and `trunc` with PostgreSQL's rounding and result types.
+
+    The result is never of an integer type, even for an integer argument.
+    """
     kind, digits = types.of(node.this), node.args.get("decimals")
     if digits is None:
         if kind in type_names.FLOATS and isinstance(node, exp.Round):
@@ -87,7 +90,10 @@ def _whole_number(node: exp.Floor | exp.Ceil, types: Types) -> exp.Expr:
 
 
 def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
-    """The result has the type in which the first argument is compared. So `a / nullif(b, 0.0)` keeps its fraction."""
+    """Give `nullif` the type in which its first argument is compared.
+
+    As a result, `a / nullif(b, 0.0)` keeps its fraction.
+    """
     first, second = types.of(node.this), types.of(node.expression)
     if first in type_names.FLOATS or not type_names.is_number(first):
         return node
@@ -99,13 +105,13 @@ def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
 
 
 def _of_two_integers(node: exp.Anonymous, types: Types) -> exp.Expr:
-    """`gcd` and `lcm` give bigints in DuckDB."""
+    """Cast `gcd` or `lcm` of integers or smallints to integer. DuckDB would return a bigint."""
     are_short = all(types.of(value) in (type_names.SMALLINT, type_names.INTEGER) for value in node.expressions)
     return cast(node, type_names.INTEGER) if are_short else node
 
 
 def _hex(node: exp.Anonymous, types: Types) -> exp.Expr:
-    """A negative integer has 8 digits, and a negative bigint 16."""
+    """Translate `to_hex`, which gives 8 digits for a negative integer and 16 for a negative bigint."""
     if len(node.expressions) != 1:
         return node
     digits = call("lower", call("hex", node.expressions[0]))
@@ -114,7 +120,10 @@ def _hex(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _tile(node: exp.Ntile) -> exp.Expr:
-    """PostgreSQL computes the number of groups for the first row, and DuckDB for each."""
+    """Refuse an `ntile` whose number of groups depends on the row.
+
+    PostgreSQL computes the number only for the first row, and DuckDB for each row.
+    """
     if node.this is not None and node.this.find(exp.Column) and not node.this.find(exp.Query):
         raise unsupported("the number of groups of ntile must not depend on the row: use a constant or a subquery")
     return node
@@ -125,7 +134,10 @@ def _sign(node: exp.Sign) -> exp.Expr:
 
 
 def _neighbour(node: exp.Lag | exp.Lead, types: Types) -> exp.Expr:
-    """DuckDB would round the default to fit the value."""
+    """Cast the value of `lag` or `lead` to the type that it has in common with the default.
+
+    DuckDB would round the default to fit the value.
+    """
     if (default := node.args.get("default")) is not None:
         common = types.common([node.this, default])
         if common is not None and common != types.of(node.this):
@@ -135,7 +147,10 @@ def _neighbour(node: exp.Lag | exp.Lead, types: Types) -> exp.Expr:
 
 
 def _percentile(node: exp.WithinGroup) -> exp.Expr:
-    """DuckDB would round an interpolated value to the digits of its input."""
+    """Make `percentile_cont` compute with doubles.
+
+    DuckDB would round an interpolated value to the digits of its input.
+    """
     if isinstance(node.this, exp.PercentileCont):
         for ordered in node.expression.expressions:
             ordered.set("this", filled("_0 * CAST(1 AS DOUBLE)", ordered.this))

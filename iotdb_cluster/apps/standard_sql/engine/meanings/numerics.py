@@ -39,7 +39,7 @@ _MACROS = """
 """
 
 SCALE_MAX = 15
-"""A double does not have more decimals."""
+"""The most decimal places that a double can represent."""
 
 _ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod)
 _TO_WHOLE_NUMBERS = (exp.Ceil, exp.Floor, exp.Sign, exp.Round, exp.Trunc)
@@ -50,9 +50,10 @@ _OF_ONE_INPUT = (*_SELECTIONS, exp.FirstValue, exp.LastValue, exp.NthValue, exp.
 
 
 def stand_in_type(node: exp.Expr, types: Types) -> str | None:
-    """The type that an expression has if DuckDB computes it as a double. None unless it is a numeric in PostgreSQL.
+    """Return the `INEXACT` type that an expression gets if DuckDB computes it as a double.
 
-    Its operands must be rewritten, and the expression itself not yet.
+    The result is None unless the expression is a numeric in PostgreSQL. Its operands must already be rewritten, but not
+    the expression itself.
     """
     if is_wrapped(node):
         return None
@@ -80,7 +81,7 @@ def stand_in_type(node: exp.Expr, types: Types) -> str | None:
 
 
 def as_stand_in(original: exp.Expr, rewritten: exp.Expr, kind: str, types: Types) -> exp.Expr:
-    """Give a rewritten expression the result of `stand_in_type`, unless DuckDB computes it exactly."""
+    """Give a rewritten expression the type `kind` from `stand_in_type`, unless DuckDB computes it exactly."""
     if types.of(rewritten) != DOUBLE:
         return rewritten
     function = function_in(original)
@@ -95,7 +96,7 @@ def as_stand_in(original: exp.Expr, rewritten: exp.Expr, kind: str, types: Types
 
 
 def computed_with_doubles(node: exp.Expr, types: Types) -> exp.Expr:
-    """An arithmetic operation on numerics that DuckDB's decimals cannot do."""
+    """Translate an arithmetic operation on numerics with doubles, for cases that DuckDB's decimals cannot handle."""
     scales = [_needed_scale(operand, types) for operand in (node.this, node.expression)]
     left, right = cast(node.this, DOUBLE), cast(node.expression, DOUBLE)
     known = [scale for scale in scales if scale is not None]
@@ -119,7 +120,10 @@ def _rounded(value: exp.Expr, scale: int | None) -> exp.Expr:
 
 
 def _needed_scale(operand: exp.Expr, types: Types) -> int | None:
-    """The zeros at the end of a constant need no digits: seconds with six decimals, times 1000, have three."""
+    """Return the number of decimal places that an operand contributes, which may be negative.
+
+    Trailing zeros of a constant need no digits: seconds with six decimal places, multiplied by 1000, have three.
+    """
     constant = without_parentheses(operand)
     if isinstance(constant, exp.Literal) and constant.is_number and len(constant.name) <= SCALE_MAX:
         return -int(Decimal(constant.name).normalize().as_tuple().exponent)
@@ -151,7 +155,7 @@ def _of_rounding(node: exp.Expr, types: Types) -> str | None:
 
 
 def integer_in(node: exp.Expr) -> int | None:
-    """The value of a whole constant, also of one with a sign, or one that was a parameter."""
+    """Return the value of an integer constant, which may have a sign or come from a parameter, or else None."""
     node = without_parentheses(node)
     if isinstance(node, exp.Cast) and node.to.is_type(*exp.DataType.INTEGER_TYPES):
         return integer_in(node.this)
@@ -162,7 +166,7 @@ def integer_in(node: exp.Expr) -> int | None:
 
 
 def _constant(node: exp.Literal, types: Types) -> exp.Expr:
-    """DuckDB reads `1e3` as a double."""
+    """Mark a constant such as `1e3` as a numeric. DuckDB reads it as a double."""
     if node.is_number and "e" in node.name.lower() and len(node.name) < 50:
         return types.noted(node, inexact(max(0, -int(Decimal(node.name).as_tuple().exponent))))
     return node

@@ -1,6 +1,6 @@
-"""The type that a place in a query gives to a constant in quotes or a parameter, as in `strokes > '6'`.
+"""Infers the type of a constant in quotes or a parameter from its place in the query, as in `strokes > '6'`.
 
-DuckDB has rules of its own for that. They round '6.6' to fit an integer, and find no type in `power * '2'`.
+DuckDB has its own rules for this, but they round '6.6' to fit an integer, and find no type in `power * '2'`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -50,7 +50,7 @@ _BY_KEY: dict[type[exp.Expr], dict[str, str]] = {
     exp.TimestampFromParts: {**dict.fromkeys(("year", "month", "day", "hour", "min"), INTEGER), "sec": DOUBLE},
     exp.TimeFromParts: {"hour": INTEGER, "min": INTEGER, "sec": DOUBLE},
 }
-"""The types of the parts of a node."""
+"""The type that each operand of a node must have, by the node's class and the operand's key."""
 
 _BY_POSITION = {
     ("to_timestamp", 1): (DOUBLE,),
@@ -68,7 +68,7 @@ _BY_POSITION = {
 
 
 def give_types(node: exp.Expr, types: Types) -> None:
-    """Replace the untyped operands of a node, whose other operands are rewritten already."""
+    """Replace the untyped operands of a node with typed constants. Its other operands must already be rewritten."""
     # An operand may have two places, as in BETWEEN. The first one counts.
     places = {id(operand): (operand, type_name) for operand, type_name in reversed(list(_places_in(node, types)))}
     for operand, type_name in reversed(places.values()):
@@ -127,7 +127,10 @@ def _fixed(operands: Sequence[exp.Expr | None], type_name: str | None) -> Iterat
 
 
 def _alike(operands: Sequence[exp.Expr | None], types: Types) -> Iterator[Place]:
-    """The operands have one type, which the typed ones decide. Rows are alike in each of their values."""
+    """Yield the untyped ones among operands that share a type, each with the type that the typed operands decide.
+
+    Rows are matched position by position.
+    """
     present = [each for each in operands if each is not None]
     if all(isinstance(each, exp.Tuple) for each in present):
         for values in zip(*[row.expressions for row in present], strict=False):
@@ -150,7 +153,10 @@ def _compared(left: exp.Expr, right: exp.Expr, types: Types) -> Iterator[Place]:
 
 
 def _in_arithmetic(node: exp.Expr, types: Types) -> Iterator[Place]:
-    """PostgreSQL assumes the type of the other operand, unless there is no such operator."""
+    """Yield the untyped operand of an arithmetic operator with its type.
+
+    PostgreSQL assumes the type of the other operand, unless there is no such operator.
+    """
     left, right = node.this, node.expression
     if is_untyped(left) == is_untyped(right):
         return
@@ -168,7 +174,10 @@ def _in_arithmetic(node: exp.Expr, types: Types) -> Iterator[Place]:
 
 
 def _must_be_a_time(node: exp.Expr, types: Types) -> bool:
-    """True for the right side of `time > now() - $1`. PostgreSQL refuses that, although only an interval fits."""
+    """Tell whether the context requires an expression to be a timestamp, as on the right of `time > now() - $1`.
+
+    PostgreSQL refuses that example, although only an interval fits `$1`.
+    """
     while isinstance(node.parent, exp.Paren):
         node = node.parent
     parent = node.parent
@@ -207,7 +216,10 @@ def _in_series(node: exp.GenerateSeries, types: Types) -> Iterator[Place]:
 
 
 def _in_frame(node: exp.Window, types: Types) -> Iterator[Place]:
-    """RANGE measures the distance of values, and ROWS and GROUPS count."""
+    """Yield the untyped bounds of a window frame with their types.
+
+    RANGE measures a distance between values, while ROWS and GROUPS count.
+    """
     frame, order = node.args["spec"], node.args.get("order")
     distances = [each for each, _ in _fixed([frame.args.get("start"), frame.args.get("end")], None)]
     if distances and frame.text("kind").upper() == "RANGE":

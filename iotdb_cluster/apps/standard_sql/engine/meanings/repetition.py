@@ -19,7 +19,10 @@ from iotdb_cluster.apps.standard_sql.engine.templates import column, function_na
 
 COPIES_MAX_COUNT = 32
 _REFUSED_COUNT = 4_096
-"""Some operands cannot leave their place, such as one beside a subquery. So many copies of them are refused."""
+"""The number of copies above which a statement is refused.
+
+This limit is needed because some operands cannot be moved into a lambda's argument, such as one next to a subquery.
+"""
 
 REPEATING_MACROS = frozenset(
     {"nullif", "split_part", "array_to_string", "array_to_string_comma_default", "array_pop_back", "fmod"}
@@ -31,21 +34,21 @@ _MACRO_COPIES = 5
 _MARK = "repetition"
 _VALUES = (exp.Func, exp.Binary, exp.Unary, exp.Between, exp.In, exp.Bracket, exp.AtTimeZone, exp.Window, exp.Subquery)
 _NO_VALUES = (exp.If, exp.Kwarg, exp.PropertyEQ, exp.Any, exp.All, exp.Collate, exp.UDTF, exp.AggFunc)
-"""These need the node around them. An aggregate may belong to a window or a filter."""
+"""The nodes that cannot be used without the node around them. An aggregate may belong to a window or a filter."""
 _OF_OTHER_ROWS = (exp.AggFunc, exp.Window, exp.Filter, exp.WithinGroup, exp.Query, exp.Lambda)
-"""An operand cannot move out of these."""
+"""The nodes out of which an operand cannot be moved."""
 
 
 class _Mark(NamedTuple):
-    """A rewritten expression has this in its `meta`, where it survives a copy."""
+    """The identity and copy count of a rewritten expression. It is stored in `meta`, where it survives a copy."""
 
     number: int
     copies: int
-    """How often its most repeated part occurs when DuckDB has expanded all."""
+    """How often the expression's most repeated part occurs once DuckDB has expanded everything."""
 
 
 _LEAF = _Mark(-1, 1)
-"""Stands for the most repeated column or constant."""
+"""The mark that stands for the most repeated column or constant."""
 
 
 class _Use(NamedTuple):
@@ -55,14 +58,17 @@ class _Use(NamedTuple):
 
 
 class RepetitionLimit:
-    """For one tree, whose expressions are rewritten from the inside out."""
+    """Limits the copies of operands in one tree, whose expressions are rewritten from the inside out."""
 
     def __init__(self) -> None:
         self._numbers = count()
         self._written_times: dict[tuple[object, ...], dict[str, int]] = {}
 
     def applied(self, rule: Callable[[exp.Expr], exp.Expr], node: exp.Expr) -> exp.Expr:
-        """The result of a rule, or an expression with the same value and fewer copies. Raises `PgError`."""
+        """Apply a rule, and return its result or an equivalent with fewer copies.
+
+        Raises `PgError` if too many remain.
+        """
         new = rule(node)
         if not isinstance(new, _VALUES) or isinstance(new, _NO_VALUES) or _MARK in new.meta:
             return new
@@ -81,7 +87,7 @@ class RepetitionLimit:
         return new
 
     def _uses_in(self, root: exp.Expr) -> dict[_Mark, list[_Use]]:
-        """The operands of a rule's result, with all their places in it."""
+        """Return the operands of a rule's result, each with all the places where the result uses it."""
         uses = defaultdict(list)
         pending, leaf_times = [_Use(root, 1, can_move=True)], 1
         while pending:
@@ -97,7 +103,7 @@ class RepetitionLimit:
         return {**uses, _LEAF: [_Use(root, leaf_times, can_move=False)]}
 
     def _times(self, node: exp.Expr, operand: exp.Expr) -> int:
-        """How often sqlglot and DuckDB write an operand of this node."""
+        """Return how often sqlglot and DuckDB write out an operand of this node."""
         if isinstance(node, exp.Anonymous):
             return _MACRO_COPIES if _is_repeating_macro(function_name(node)) else 1
         if isinstance(node, exp.Case):
@@ -119,7 +125,10 @@ def _is_repeating_macro(name: str) -> bool:
 
 
 def _written_times(node: exp.Expr) -> dict[str, int]:
-    """For each argument of a function. sqlglot writes those that DuckDB lacks as long expressions."""
+    """Return how often each argument of a function occurs in the SQL that sqlglot generates.
+
+    sqlglot writes the functions that DuckDB lacks as long expressions.
+    """
 
     def stand_in(key: str, value: object) -> object:
         if isinstance(value, list):
@@ -138,12 +147,12 @@ def _written_times(node: exp.Expr) -> dict[str, int]:
 
 
 def _can_move(uses: Sequence[_Use]) -> bool:
-    """A rule may have changed one of its copies."""
+    """Tell whether all uses of an operand can move and are still equal. A rule may have changed one of the copies."""
     return all(use.can_move and (use is uses[0] or use.operand == uses[0].operand) for use in uses)
 
 
 def _has_other_query(root: exp.Expr, moved: Collection[_Mark]) -> bool:
-    """DuckDB allows no subquery in a lambda."""
+    """Tell whether a subquery would remain after the operands are moved out. DuckDB allows no subquery in a lambda."""
 
     def is_moved(node: exp.Expr) -> bool:
         return node.meta.get(_MARK) in moved

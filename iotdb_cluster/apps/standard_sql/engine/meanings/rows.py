@@ -1,4 +1,4 @@
-"""Comparisons with rows and arrays, and FETCH."""
+"""Rewrite rules for comparisons with rows and arrays, and for FETCH."""
 
 from sqlglot import exp
 
@@ -13,7 +13,7 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, filled,
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 ROW_TEXT = "text_of_row"
-"""The function that writes its arguments as PostgreSQL writes a row: `(1,"a b",)`."""
+"""The name of our function that formats its arguments as PostgreSQL formats a row: `(1,"a b",)`."""
 
 _MACROS = r"""
     CREATE MACRO pg_row_member(s) AS CASE WHEN s = '' OR regexp_matches(s, '[",()\\\s]')
@@ -22,7 +22,10 @@ _MACROS = r"""
 
 
 def is_row(node: exp.Expr) -> bool:
-    """True for `(a, b)`. IS NULL looks at its members, but not at those of a column that holds a row."""
+    """Tell whether a node is a row constructor such as `(a, b)`.
+
+    IS NULL tests the members of such a row, but not those of a column that holds a row.
+    """
     return isinstance(node, exp.Tuple) or function_name(node) == "row"
 
 
@@ -39,19 +42,22 @@ def _equality(node: exp.EQ | exp.NEQ) -> exp.Expr:
 
 
 def _is_element(value: exp.Expr, array: str) -> exp.Expr:
-    """`= ANY('{1,2}')`. In a list after IN, the strings take the type of the value."""
+    """Translate `= ANY('{1,2}')` to a list after IN, where the strings take the type of the value."""
     elements = array_of(array).expressions
     return exp.paren(exp.In(this=value, expressions=elements) if elements else exp.false(), copy=False)
 
 
 def _equal_rows(left: exp.Expr, right: exp.Expr) -> exp.Expr:
-    """`(a, b) = (c, d)`. In a row, DuckDB takes null for a value that equals itself."""
+    """Translate `(a, b) = (c, d)` to one comparison per pair. Inside a row, DuckDB would treat two nulls as equal."""
     pairs = _pairs_of(left, right)
     return exp.paren(exp.and_(*[filled("_0 = _1", *pair) for pair in pairs]), copy=False)
 
 
 def _ordering(node: exp.Expr) -> exp.Expr:
-    """`(a, b) < (c, d)`. The first pair that differs or has a null decides. For DuckDB, null is the greatest value."""
+    """Translate `(a, b) < (c, d)`, in which the first pair that differs or has a null decides.
+
+    DuckDB would treat null as the greatest value.
+    """
     if not isinstance(node.this, exp.Tuple) or not isinstance(node.expression, exp.Tuple):
         return node
     *earlier, last = _pairs_of(node.this, node.expression)
@@ -69,7 +75,7 @@ def _pairs_of(left: exp.Expr, right: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]
 
 
 def _compared_row(node: exp.Expr, _: Types) -> exp.Expr:
-    """A compared `ROW(a, b)` or `((a, b))` becomes `(a, b)`, so the rules for comparisons need only one spelling."""
+    """Rewrite a compared `ROW(a, b)` or `((a, b))` as `(a, b)`, so that the comparison rules see only one spelling."""
     row = without_parentheses(node)
     is_compared = isinstance(node.parent, (*COMPARISONS, exp.In))
     if is_compared and is_row(row) and len(row.expressions) > 1:
@@ -78,7 +84,7 @@ def _compared_row(node: exp.Expr, _: Types) -> exp.Expr:
 
 
 def _null_test(node: exp.Is) -> exp.Expr:
-    """A row is null if all its values are, and it is not null if none is."""
+    """Translate IS [NOT] NULL for a row. A row is null if all its values are, and is not null if none of them is."""
     row = without_parentheses(node.this)
     if not isinstance(node.expression, exp.Null) or not is_row(row):
         return node
@@ -96,7 +102,10 @@ def _row_text(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _recursion(node: exp.Union, types: Types) -> exp.Expr:
-    """DuckDB would round the values of each step to the type of the first row."""
+    """Refuse a recursive query whose steps have more decimal places than its first row.
+
+    DuckDB would round the values of each step to the type of the first row.
+    """
     if is_recursion(node):
         for first, later in zip(types.outputs(node.this), types.outputs(node.expression), strict=False):
             kept, needed = decimals_of(types.of_output(first)), decimals_of(types.of_output(later))
@@ -113,14 +122,14 @@ def _fetch(node: exp.Fetch) -> exp.Expr:
 
 
 def _row_count(node: exp.Limit | exp.Offset, types: Types) -> exp.Expr:
-    """As in a cast, a numeric rounds a half up."""
+    """Round an inexact numeric in LIMIT or OFFSET as a cast would, with a half rounded up."""
     if node.expression is not None and is_inexact(types.of(node.expression)):
         node.set("expression", call("round", node.expression))
     return node
 
 
 def _json_aggregate(node: exp.JSONArrayAgg) -> exp.Expr:
-    """sqlglot renames the function, so DuckDB's error would have a name that the user has not written."""
+    """Refuse `json_agg`. sqlglot renames it, so DuckDB's error would show a name that the user has not written."""
     raise PgError(SqlState.UNDEFINED_FUNCTION, "function json_agg does not exist: use to_json(array_agg(value))")
 
 

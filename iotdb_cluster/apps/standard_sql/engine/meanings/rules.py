@@ -1,4 +1,4 @@
-"""The form of a rule, and what several rules need."""
+"""The structure in which a module declares its rewrite rules, and helpers that several rules share."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -16,16 +16,25 @@ _WRAPPERS = (exp.Window, exp.Filter, exp.WithinGroup, exp.IgnoreNulls, exp.Respe
 
 
 class Rules(NamedTuple):
-    """A rule returns the replacement of an expression, whose parts are rewritten already."""
+    """The rewrite rules of one module.
+
+    A rule returns the replacement for an expression whose parts are already rewritten.
+    """
 
     nodes: Mapping[type[exp.Expr], Callable[[Any], exp.Expr]]
-    """By the class of a node. The rule gets the node, and may return it."""
+    """The rules by node class. A rule receives the node, and may return it unchanged."""
     functions: Mapping[tuple[str, int], Callable[..., exp.Expr]] = {}
-    """For functions that sqlglot does not parse, by name and number of arguments. The rule gets the arguments."""
+    """The rules for functions that sqlglot does not parse, by name and argument count.
+
+    A rule receives the arguments.
+    """
     typed: Mapping[type[exp.Expr] | str, Callable[[Any, Types], exp.Expr]] = {}
-    """Rules that need types, by class or by the name of a function. If one returns its node, the others follow."""
+    """The rules that need types, by node class or function name.
+
+    If one returns its node, the other rules apply next.
+    """
     macros: str = ""
-    """Definitions for DuckDB."""
+    """The SQL that defines the DuckDB macros which the rules call."""
 
 
 def unsupported(message: str) -> PgError:
@@ -33,7 +42,7 @@ def unsupported(message: str) -> PgError:
 
 
 def named_arguments(node: exp.Anonymous, names: Sequence[str]) -> dict[str, exp.Expr]:
-    """The arguments of a call by their names, whether it passes them in order, with `=>` or with `:=`."""
+    """Return the arguments of a call by name, whether it passes them by position, with `=>` or with `:=`."""
     given: dict[str, exp.Expr] = {}
     for at, argument in enumerate(node.expressions):
         is_named = isinstance(argument, exp.Kwarg | exp.PropertyEQ)
@@ -45,19 +54,19 @@ def named_arguments(node: exp.Anonymous, names: Sequence[str]) -> dict[str, exp.
 
 
 def is_wrapped(node: exp.Expr) -> bool:
-    """True for a call that OVER, FILTER or the like follows. Nothing may come between the two."""
+    """Tell whether a call is followed by OVER, FILTER or a similar clause. Nothing may be inserted between the two."""
     return isinstance(node.parent, _WRAPPERS) and node.arg_key == "this"
 
 
 def function_in(node: exp.Expr) -> exp.Expr:
-    """A call without its OVER, FILTER and the like."""
+    """Return the bare call inside OVER, FILTER and similar clauses."""
     while isinstance(node, _WRAPPERS) and isinstance(node.this, exp.Expr):
         node = node.this
     return node
 
 
 def aggregated_value(function: exp.Expr) -> exp.Expr:
-    """The first argument of a call, without DISTINCT and ORDER BY."""
+    """Return the first argument of a call, without DISTINCT and ORDER BY."""
     value: exp.Expr = function.this or exp.Null()
     while isinstance(value, exp.Order | exp.Distinct | exp.IgnoreNulls | exp.RespectNulls):
         value = value.expressions[0] if isinstance(value, exp.Distinct) else value.this
@@ -65,7 +74,7 @@ def aggregated_value(function: exp.Expr) -> exp.Expr:
 
 
 def string_in(node: exp.Expr) -> str | None:
-    """The text of a string constant in any kind of quotes, which may be cast to text."""
+    """Return the value of a string constant, which may have any kind of quotes or a cast to text, or else None."""
     node = without_parentheses(node)
     if isinstance(node, exp.Cast) and node.to.is_type(*exp.DataType.TEXT_TYPES):
         return string_in(node.this)

@@ -1,4 +1,4 @@
-"""Patterns and parts of strings."""
+"""Rewrite rules for pattern matching and substrings."""
 
 import re
 
@@ -24,7 +24,7 @@ _ESCAPE_OR_SET = re.compile(r"\\.|\[\^?+\]?+(?:\[:\w++:\]|\\.|[^\]])*+\]?", re.D
 
 
 def _like(node: exp.Like | exp.ILike) -> exp.Expr:
-    """In PostgreSQL, a backslash escapes by default."""
+    """Add `ESCAPE` to LIKE where it matters, because in PostgreSQL a backslash is the default escape character."""
     pattern = string_in(node.expression)
     is_plain = pattern is not None and "\\" not in pattern
     if is_plain or isinstance(node.parent, exp.Escape) or isinstance(node.expression, exp.Any | exp.All):
@@ -37,7 +37,7 @@ def _similar_to(node: exp.SimilarTo) -> exp.Expr:
 
 
 def _with_all_letters(pattern: exp.Expr) -> exp.Expr:
-    """In DuckDB, the classes of a regular expression have only the letters of ASCII."""
+    """Extend the character classes of a constant regular expression to Unicode. DuckDB's have only ASCII letters."""
     text = string_in(pattern)
     if text is None:
         return pattern
@@ -56,7 +56,10 @@ def _regular_expression(node: exp.Expr) -> exp.Expr:
 
 
 def _replacement(node: exp.RegexpReplace) -> exp.Expr:
-    """sqlglot recognizes the flags only without a cast, and postgres_fdw casts every string."""
+    """Translate `regexp_replace`, removing a cast from its flags.
+
+    sqlglot recognizes the flags only without a cast, and postgres_fdw casts every string.
+    """
     for key in ("position", "modifiers"):
         argument = node.args.get(key)
         if isinstance(argument, exp.Cast) and (flags := string_in(argument)) is not None:
@@ -89,7 +92,10 @@ def _substring(node: exp.Substring) -> exp.Expr:
 
 
 def _split(node: exp.StringToArray) -> exp.Expr:
-    """DuckDB splits at each character for an empty separator, and PostgreSQL for null."""
+    """Translate `string_to_array`.
+
+    DuckDB splits into single characters for an empty separator, while PostgreSQL does so for a null separator.
+    """
     if node.args.get("null") is not None:
         raise unsupported("string_to_array takes a string and a separator: use nullif on its elements")
     if isinstance(node.parent, exp.Table | exp.Lateral):

@@ -1,4 +1,4 @@
-"""TimescaleDB's `time_bucket`, with its zone, origin and offset."""
+"""The rewrite rule for TimescaleDB's `time_bucket`, with its time zone, origin and offset."""
 
 from sqlglot import exp
 
@@ -22,7 +22,10 @@ _NAMES = ("bucket_width", "ts", "timezone", "origin", "offset")
 
 
 def _time_bucket(node: exp.Anonymous, types: Types) -> exp.Expr:
-    """Without a zone, DuckDB counts in UTC like TimescaleDB. With one, it would count the hours since the year 2000."""
+    """Translate `time_bucket`, computing the buckets in local time if the call has a time zone.
+
+    Without a zone, DuckDB counts in UTC as TimescaleDB does. With a zone, it would count the hours since the year 2000.
+    """
     given = named_arguments(node, _order_of(node, types))
     if "bucket_width" not in given or "ts" not in given:
         raise unsupported("time_bucket takes a width and a time, and may take a timezone, an origin and an offset")
@@ -52,7 +55,7 @@ def _time_bucket(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _order_of(node: exp.Anonymous, types: Types) -> tuple[str, ...]:
-    """The type of the third argument says which one it is."""
+    """Return the names of `time_bucket`'s arguments in order. The type of the third one identifies the overload."""
     third = next((each for each in node.expressions[2:3] if not isinstance(each, exp.Kwarg | exp.PropertyEQ)), None)
     kind = TEXT if third is None else types.common([third])
     if kind == INTERVAL:

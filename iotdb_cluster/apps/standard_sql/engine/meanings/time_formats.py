@@ -32,7 +32,7 @@ _NUMBERS = {
     "FMHH12": "%-I",
 }
 _WORDS = {"FMMonth": "%B", "FMDay": "%A", "Month": "%B", "Day": "%A", "Mon": "%b", "Dy": "%a", "AM": "%p", "PM": "%p"}
-"""The case of these patterns is that of the result."""
+"""The `strftime` codes for the patterns that give words. The case of such a pattern is the case of its result."""
 
 _INTERVAL_FIELDS = {
     "%Y": ("year", 4),
@@ -44,11 +44,11 @@ _INTERVAL_FIELDS = {
     "%g": ("millisecond", 3),
     "%f": ("microsecond", 6),
 }
-"""The codes that an interval has, with their fields and the least number of their digits."""
+"""The codes that apply to an interval, each with its field and its minimum number of digits."""
 
 _PADDED = ("Month", "Day")
 _PADDED_LENGTH = 9
-"""PostgreSQL fills these names with spaces, to the length of September and Wednesday."""
+"""The length to which PostgreSQL pads month and day names with spaces: that of September and Wednesday."""
 
 _CODES = _NUMBERS | {pattern.lower(): code for pattern, code in _NUMBERS.items()} | _WORDS | {"%": "%%"}
 
@@ -65,12 +65,12 @@ class _FormatPart(NamedTuple):
 
 
 def parsed_time(value: exp.Expr, text: str) -> exp.Expr:
-    """The time that a string has in the format `text`."""
+    """Return an expression that parses the string `value` as a timestamp in the format `text`."""
     return call("strptime", value, exp.Literal.string("".join(part.code for part in _parts_of(text))))
 
 
 def formatted_time(time: exp.Expr, text: str) -> exp.Expr:
-    """`to_char`. `strftime` cannot pad a name, so each padded name needs a call of its own."""
+    """Translate `to_char` of a timestamp. `strftime` cannot pad a name, so each padded name needs a separate call."""
     runs: list[_FormatPart] = []
     for part in _parts_of(text):
         if not runs or part.is_padded or runs[-1].is_padded:
@@ -84,7 +84,7 @@ def formatted_time(time: exp.Expr, text: str) -> exp.Expr:
 
 
 def formatted_interval(interval: exp.Expr, text: str) -> exp.Expr:
-    """`to_char` of an interval or a time of day. Hours may exceed 24, and each negative field has a sign."""
+    """Translate `to_char` of an interval or a time of day. Hours may exceed 24, and each negative field has a sign."""
     strings = []
     for code, _ in _parts_of(text):
         field, digits = _INTERVAL_FIELDS.get(code.replace("%-", "%"), (None, 0))
@@ -112,7 +112,10 @@ def _formatted_run(time: exp.Expr, run: _FormatPart) -> exp.Expr:
 
 
 def _parts_of(text: str) -> Iterator[_FormatPart]:
-    """Raises `PgError` for a pattern that `strftime` lacks, because PostgreSQL would not copy its letters."""
+    """Split a PostgreSQL format into `strftime` codes and literal text.
+
+    Raises `PgError` for a pattern that `strftime` lacks, because PostgreSQL would not simply copy its letters.
+    """
     at = 0
     while at < len(text):
         found = _PART.match(text, at)

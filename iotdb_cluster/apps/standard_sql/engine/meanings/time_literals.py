@@ -1,4 +1,4 @@
-"""Dates, times and zones in strings. DuckDB reads some forms differently from PostgreSQL, and some not at all."""
+"""Adapts dates, times and zones in strings, some forms of which DuckDB reads unlike PostgreSQL or not at all."""
 
 import re
 
@@ -27,7 +27,10 @@ ABBREVIATIONS = {
     "PST": -8,
     "PDT": -7,
 }
-"""The hours east of UTC, as in PostgreSQL. DuckDB would take BST for Bangladesh, and give CET a summer time."""
+"""The hours east of UTC for each zone abbreviation, as in PostgreSQL.
+
+DuckDB would take BST for Bangladesh, and give CET a summer time.
+"""
 
 _TIMESTAMP = re.compile(
     r"""(?P<date>\d{4,}(?P<mark>[-/])\d\d?(?P=mark)\d\d?)
@@ -43,11 +46,14 @@ _ADVICE = "write a time such as '2024-03-05 08:00', with an offset such as +01 o
 _ZONE_ADVICE = "use a name, such as 'Europe/Berlin' or 'UTC'"
 
 _MISREAD = r"(?i)^\s*(\d{1,3}[-/ ].*|.*[\d ][a-z]{2,}[-+\d:]*)\s*$"
-"""A year without its century, or a zone that is neither an offset nor a name with a slash."""
+"""Matches the time strings that DuckDB would misread.
+
+They have a year without its century, or a zone that is neither an offset nor a name with a slash.
+"""
 
 
 def duckdb_time_string(text: str, type_name: str) -> str:
-    """The string from which DuckDB reads the value that PostgreSQL reads from `text`. Raises `PgError`."""
+    """Return the string from which DuckDB reads the same value as PostgreSQL reads from `text`. Raises `PgError`."""
     if text.strip().lower() in _SPECIAL_VALUES:
         return text
     found = _TIMESTAMP.fullmatch(text.strip())
@@ -63,7 +69,7 @@ def duckdb_time_string(text: str, type_name: str) -> str:
 
 
 def duckdb_interval_string(text: str) -> str:
-    """DuckDB takes no plus sign, and no space after a minus sign."""
+    """Adapt an interval string for DuckDB, which accepts no plus sign, and no space after a minus sign."""
     return re.sub(r"(?<![\d:.])([-+]) *(?=[\d.])", lambda sign: " -" if sign[1] == "-" else " ", text).strip()
 
 
@@ -79,13 +85,20 @@ def _zone_suffix(zone: str | None) -> str | None:
 
 
 def checked_time_texts(strings: exp.Expr) -> exp.Expr:
-    """Strings that are known only while the query runs. Those that DuckDB would misread make their cast fail."""
+    """Wrap an expression of strings so that casting them to a timestamp fails where DuckDB would misread them.
+
+    This is for strings that are known only while the query runs.
+    """
     with_offset = _replaced(strings, r"(?i)\s*(UTC|GMT)\s*$", "+00")
     return _replaced(with_offset, _MISREAD, rf"unsupported: \1 ({_ADVICE})")
 
 
 def checked_zone(node: exp.Expr) -> exp.Expr:
-    """PostgreSQL counts an offset to the west, and gives abbreviations such as CET no summer time. DuckDB does not."""
+    """Return a time zone argument that fails unless it is UTC, GMT or a name with a slash.
+
+    The two systems disagree on other forms: unlike DuckDB, PostgreSQL counts an offset westward, and gives
+    abbreviations such as CET no summer time.
+    """
     zone = string_in(node)
     if zone is None:
         named = _replaced(cast(node, "TEXT"), r"(?i)^(UTC|GMT)$", "Etc/UTC")

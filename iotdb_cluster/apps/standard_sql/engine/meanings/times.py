@@ -1,4 +1,7 @@
-"""Arithmetic and functions of times. Most rules concern clock changes, where DuckDB follows the calendar."""
+"""Rewrite rules for date and time arithmetic and functions.
+
+Most of them concern clock changes, where DuckDB follows the calendar.
+"""
 
 import re
 from datetime import datetime
@@ -51,10 +54,10 @@ _INTERVAL_PARTS = {
 """The arguments of `make_interval`, and DuckDB's function for each."""
 
 _SECONDS = {"second": "1e6", "millisecond": "1e3", "microsecond": "1"}
-"""These fields include the fraction of the second. The numbers are their microseconds."""
+"""The fields that include the fraction of a second, each with the number of microseconds in its unit."""
 
 _FRACTION_SCALES = {"epoch": 6, "second": 6, "millisecond": 3, "microsecond": 0, "julian": None}
-"""The fields that `extract` computes as doubles, with their decimals."""
+"""The fields that `extract` computes as doubles, each with its number of decimal places."""
 
 _ONLY_TIMES = "to_char formats only times: use round(value, digits) for a number"
 
@@ -100,14 +103,14 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
 
 
 def operation(node: exp.Expr, types: Types) -> exp.Expr:
-    """An arithmetic operator with an operand that is no number."""
+    """Translate an arithmetic operator that has a non-numeric operand, such as a timestamp or an interval."""
     if isinstance(node, exp.Add | exp.Sub):
         return _sum_or_difference(node, types)
     return _product(node, types) if isinstance(node, exp.Mul) else _division(node, types)
 
 
 def _product(node: exp.Mul, types: Types) -> exp.Expr:
-    """DuckDB multiplies an interval only by integers of 32 bits."""
+    """Cast a bigint factor to a double, because DuckDB multiplies an interval only by 32-bit integers."""
     for factor in (node.this, node.expression):
         if types.of(factor) in (type_names.BIGINT, type_names.HUGEINT):
             convert(factor, type_names.DOUBLE)
@@ -145,7 +148,10 @@ def _has_one_unit(interval: exp.Expr) -> bool:
 
 
 def _division(node: exp.Expr, types: Types) -> exp.Expr:
-    """With integer division, DuckDB cannot divide an interval. A product keeps its days apart from its hours."""
+    """Rewrite the division of an interval as a multiplication, which keeps its days apart from its hours.
+
+    With integer division turned on, DuckDB cannot divide an interval.
+    """
     if not isinstance(node, exp.Div) or types.of(node.this) != type_names.INTERVAL:
         return node
     factor = filled("1 / CAST(_0 AS DOUBLE)", node.expression)
@@ -162,7 +168,10 @@ def _make_interval(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _interval(node: exp.Interval) -> exp.Expr:
-    """sqlglot splits `'2 mons'` into a number and a keyword, but DuckDB knows more units in a string."""
+    """Translate an interval literal, putting its unit back into the string.
+
+    sqlglot splits `'2 mons'` into a number and a keyword, but DuckDB knows more units inside a string.
+    """
     if node.this is None:
         raise unsupported("a cast to an interval takes no field: put the unit in the string, as in '5 minutes'")
     if node.this.is_string and isinstance(node.unit, exp.Var) and NUMBER.fullmatch(node.name):
@@ -173,7 +182,10 @@ def _interval(node: exp.Interval) -> exp.Expr:
 
 
 def _field_of(field: exp.Expr, value: exp.Expr) -> exp.Expr:
-    """`date_part`. DuckDB's result is an integer, so a division would drop the fraction."""
+    """Translate `date_part` so that it gives a double.
+
+    DuckDB's result is an integer, so a division would drop the fraction.
+    """
     name = string_in(field)
     if name is None:
         raise unsupported("the field of date_part must be a constant")
@@ -183,7 +195,7 @@ def _field_of(field: exp.Expr, value: exp.Expr) -> exp.Expr:
 
 
 def _extract(node: exp.Extract, types: Types) -> exp.Expr:
-    """Unlike `date_part`, it gives a numeric."""
+    """Translate `extract`, which gives a numeric, unlike `date_part`."""
     name, time = _unit_named(node.name), node.expression
     if name not in _FRACTION_SCALES:
         return cast(call("date_part", exp.Literal.string(node.name), time), "DECIMAL(18, 0)")
@@ -196,7 +208,7 @@ def _date_trunc(unit: exp.Expr, time: exp.Expr) -> exp.Expr:
 
 
 def _truncated_time(node: exp.Anonymous, types: Types) -> exp.Expr:
-    """In PostgreSQL, a century begins with its year 1."""
+    """Adapt `date_trunc` for dates, and for centuries and millennia, which begin with their year 1 in PostgreSQL."""
     unit, time = (*_dates_as_instants(node, types).expressions, None, None)[:2]
     is_long = len(node.expressions) == 2 and (string_in(unit) or "").lower() in _LONG_UNITS
     if not is_long or types.of(time) == type_names.INTERVAL:
@@ -253,7 +265,10 @@ def _date_bin(width: exp.Expr, time: exp.Expr, origin: exp.Expr) -> exp.Expr:
 
 
 def _dates_as_instants(node: exp.Expr, types: Types) -> exp.Expr:
-    """Where a function needs a time, PostgreSQL takes a date's midnight in the zone, and DuckDB one without a zone."""
+    """Cast the date arguments of a function that needs timestamps.
+
+    PostgreSQL takes a date as midnight in the session's zone, while DuckDB takes it as a timestamp without a zone.
+    """
     arguments = list(node.iter_expressions())
     kinds = [types.of(argument) for argument in arguments]
     is_local = type_names.TIMESTAMP in kinds and type_names.TIMESTAMPTZ not in kinds
@@ -277,7 +292,7 @@ def _at_time_zone(node: exp.AtTimeZone) -> exp.Expr:
 
 
 def _times_in_json(node: exp.Anonymous, types: Types) -> exp.Expr:
-    """JSON has times in ISO 8601."""
+    """Format the timestamp arguments of a JSON constructor in ISO 8601."""
 
     def written(value: exp.Expr) -> exp.Expr:
         if types.of(value) not in type_names.TIMESTAMPS:
@@ -289,7 +304,7 @@ def _times_in_json(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 
 def _first_or_last(node: exp.First | exp.Last) -> exp.Expr:
-    """TimescaleDB's `first(value, time)` and `last(value, time)`."""
+    """Translate TimescaleDB's `first(value, time)` and `last(value, time)` to `arg_min` and `arg_max`."""
     if node.expression is None:
         return node
     return (exp.ArgMin if isinstance(node, exp.First) else exp.ArgMax)(this=node.this, expression=node.expression)

@@ -8,7 +8,7 @@ BOOLEAN, TEXT, BLOB = "BOOLEAN", "VARCHAR", "BLOB"
 SMALLINT, INTEGER, BIGINT, HUGEINT = "SMALLINT", "INTEGER", "BIGINT", "HUGEINT"
 REAL, DOUBLE = "FLOAT", "DOUBLE"
 NUMERIC = "DECIMAL"
-"""Stands for the decimals of all precisions. The type of an expression has one, as in `DECIMAL(4,2)`."""
+"""The name that stands for decimals of any precision. An expression's type has a precision, as in `DECIMAL(4,2)`."""
 INEXACT = "INEXACT"
 """Our own name for a double that stands in for a numeric. `INEXACT(2)` is one that has two decimals."""
 NULL, BIT = '"NULL"', "BIT"
@@ -53,7 +53,7 @@ def name_of(kind: pa.DataType) -> str:
 
 
 def postgres_type(name: str) -> str | None:
-    """The nearest type that a constant or a parameter can have in PostgreSQL, if there is one."""
+    """Return the nearest type that a constant or a parameter can have in PostgreSQL, if there is one."""
     if name.endswith("[]"):
         element = postgres_type(name.removesuffix("[]"))
         return None if element is None else f"{element}[]"
@@ -65,7 +65,7 @@ def postgres_type(name: str) -> str | None:
 
 
 def arrow_type_of(name: str) -> pa.DataType:
-    """`name` is a result of `postgres_type`."""
+    """Return the Arrow type for a type name, which must be a result of `postgres_type`."""
     return pa.list_(arrow_type_of(name.removesuffix("[]"))) if name.endswith("[]") else _ARROW_TYPES[name]
 
 
@@ -78,7 +78,7 @@ def is_inexact(name: str | None) -> bool:
 
 
 def is_any_numeric(name: str | None) -> bool:
-    """True if the type is `numeric` in PostgreSQL."""
+    """Tell whether the type is `numeric` in PostgreSQL, which covers both decimals and inexact numerics."""
     return is_numeric(name) or is_inexact(name)
 
 
@@ -99,7 +99,7 @@ def duckdb_name(name: str) -> str:
 
 
 def scale_of(name: str | None) -> int | None:
-    """The number of decimals of an integer or a numeric, if all its values have the same."""
+    """Return the number of decimal places of an integer or numeric type, or None if it is not fixed."""
     if name in INTEGERS:
         return 0
     if name is None or name == INEXACT or not is_any_numeric(name):
@@ -108,12 +108,12 @@ def scale_of(name: str | None) -> int | None:
 
 
 def whole_digits_of(name: str | None) -> int:
-    """How many digits an integer or a decimal may have before its point."""
+    """Return how many digits an integer or a decimal may have before its point."""
     if name is not None and is_numeric(name):
         return int(name.partition("(")[2].partition(",")[0]) - (scale_of(name) or 0)
     return _INTEGER_DIGITS.get(name or "", 20)
 
 
 def decimals_of(name: str | None) -> float | None:
-    """How many digits a number of this type can hold after its point. None for other types."""
+    """Return how many digits a number of this type can hold after its point, or None if the type is not a number."""
     return float("inf") if name in FLOATS or is_inexact(name) else scale_of(name)

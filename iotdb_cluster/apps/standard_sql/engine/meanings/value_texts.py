@@ -1,4 +1,4 @@
-"""The strings that values become in casts, `||`, `concat` and `format`."""
+"""Rewrite rules that convert values to strings as PostgreSQL does in casts, `||`, `concat` and `format`."""
 
 import re
 from collections.abc import Iterator
@@ -44,7 +44,10 @@ _ELEMENT = "<element>"
 
 
 def text_of(value: exp.Expr, kind: str | None) -> exp.Expr:
-    """A value as a cast makes a string of it. It stays as it is if DuckDB's own conversion gives the same."""
+    """Return an expression that gives a value's text as a cast in PostgreSQL would.
+
+    The value is returned unchanged if DuckDB's own conversion gives the same text.
+    """
     scale = type_names.scale_of(kind)
     if type_names.is_inexact(kind) and scale is not None and scale <= SCALE_MAX:
         return call("text_of_float", filled(f"printf('%.{scale}f', _0 + CAST(0 AS DOUBLE))", value))
@@ -62,7 +65,7 @@ def text_of(value: exp.Expr, kind: str | None) -> exp.Expr:
 
 
 def _shown(value: exp.Expr, kind: str | None) -> exp.Expr:
-    """A value as a client sees it. Unlike a cast, that abbreviates booleans."""
+    """Return an expression that gives a value's text as a client sees it. Unlike a cast, this abbreviates booleans."""
     return filled("left(CAST(_0 AS TEXT), 1)", value) if kind == BOOLEAN else text_of(value, kind)
 
 
@@ -91,7 +94,7 @@ def _concatenation(node: exp.DPipe, types: Types) -> exp.Expr:
 
 
 def _as_array(operand: exp.Expr, kind: str | None, array_kind: str, types: Types) -> exp.Expr:
-    """An operand of `||` beside an array. It may be an array, too, or an element."""
+    """Return an operand of `||` as an array. Next to an array, an operand may be another array or a single element."""
     if is_untyped(operand):
         return typed_constant(operand, array_kind, types)
     is_array = kind is None or kind == type_names.NULL or kind.endswith("[]")
@@ -104,7 +107,10 @@ def _concat(node: exp.Concat | exp.ConcatWs, types: Types) -> exp.Expr:
 
 
 def _joined_array(node: exp.ArrayToString, types: Types) -> exp.Expr:
-    """DuckDB gives null for an array with nothing but nulls, and takes a comma for a separator that is null."""
+    """Translate `array_to_string`.
+
+    DuckDB gives null for an array that has only nulls, and uses a comma if the separator is null.
+    """
     kind = types.of(node.this)
     if kind is None or not kind.endswith("[]") or node.args.get("null") is not None:
         return node
